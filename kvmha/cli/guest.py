@@ -9,10 +9,9 @@ import json
 import sys
 
 from kvmha import dates
-from kvmha.actions.admission import safety
 from kvmha.actions.command_frame import claims, unfinished
-from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.cli.output import print_table
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.guests import console, details, load, overview, undo
 from kvmha.features.guests.overview import GuestOverview
 from kvmha.host import Host
@@ -24,7 +23,7 @@ from kvmha.tools.domain import boot_order, differences, editor, next_start
 
 
 def list_guests(args: argparse.Namespace, host: Host) -> int:
-    guests = overview.list_guests(host, query_cluster(host), safety.query_status(host))
+    guests = overview.list_guests(LiveCluster(host).require())
     loads = {name: sample for name, _node, sample in next(load.watch_all(host, load.SHORT_S))} if args.load else {}
     if args.json:
         listed = [{**plain(guest), **({"load": plain(loads.get(guest.name))} if args.load else {})} for guest in guests]
@@ -75,13 +74,13 @@ def _print_waiting(guests: tuple[GuestOverview, ...]) -> None:
 
 
 def show_guest(args: argparse.Namespace, host: Host) -> int:
-    live = query_cluster(host)
-    guest = overview.query_guest(host, live, safety.query_status(host), args.guest)
-    xml = overview.read_definition(host, live, guest)
+    live = LiveCluster(host).require()
+    guest = overview.query_guest(live, args.guest)
+    xml = overview.read_definition(host, live.document, guest)
     if args.json:
         parts = {
-            **plain(details.query_details(host, live, guest, xml)),
-            "fields": details.read_fields(host, live, guest.name),
+            **plain(details.query_details(host, live.document, guest, xml)),
+            "fields": details.read_fields(host, live.document, guest.name),
         }
         print(json.dumps({**plain(guest), **parts, "xml": xml, "consoles": console.list_consoles(xml)}))
     elif args.xml:
@@ -106,7 +105,7 @@ MOST_LINES = 12
 
 def print_log(args: argparse.Namespace, host: Host) -> int:
     """List the definitions that are known of a guest."""
-    revisions = undo.list_revisions(host, query_cluster(host), args.guest, functools.partial(print, file=sys.stderr))
+    revisions = undo.list_revisions(LiveCluster(host).require(), args.guest, functools.partial(print, file=sys.stderr))
     if args.json:
         print(json.dumps({"revisions": plain([each.replace(passwords={}) for each in revisions])}))
         return 0

@@ -5,11 +5,10 @@ from __future__ import annotations
 import argparse
 import json
 
-from kvmha.actions.admission import safety
 from kvmha.actions.guest_config import guest_ports
-from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, print_table, start_report
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.guests import cdrom, details, nic, overview
 from kvmha.features.guests.details import ShownInterface
@@ -54,9 +53,10 @@ def change_interface(args: argparse.Namespace, host: Host) -> int:
 
 def list_interfaces(args: argparse.Namespace, host: Host) -> int:
     """Print a guest's interfaces."""
-    live = query_cluster(host)
-    guest = overview.query_guest(host, live, safety.query_status(host), args.guest)
-    shown = details.query_details(host, live, guest, overview.read_definition(host, live, guest)).interfaces
+    live = LiveCluster(host).require()
+    guest = overview.query_guest(live, args.guest)
+    xml = overview.read_definition(host, live.document, guest)
+    shown = details.query_details(host, live.document, guest, xml).interfaces
     waiting = overview.list_waiting_interfaces(guest)
     if args.json:
         print(json.dumps({"guest": guest.name, "interfaces": plain(shown), "waiting": waiting}))
@@ -77,7 +77,7 @@ def _format_interface(own: ShownInterface) -> tuple[str, ...]:
 
 def list_bridges(args: argparse.Namespace, host: Host) -> int:
     """Print this node's bridges, and which other nodes lack each."""
-    bridges, silent = guest_ports.list_bridges(host, query_cluster(host).records, safety.query_status(host))
+    bridges, silent = guest_ports.list_bridges(LiveCluster(host).require())
     if args.json:
         common = [bridge.name for bridge in bridges if not bridge.missing_on]
         print(json.dumps({"bridges": plain(bridges), "common": common, "silent": silent}))

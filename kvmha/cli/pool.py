@@ -106,8 +106,8 @@ def repair(args: argparse.Namespace, host: Host) -> int:
         raise UserError("--pool: only with --device (leave it out)")
     report = output.start_report(args)
     pools = open_pools(host, report.step)
-    if pools.status.node(args.node) is None:
-        raise no_such("node", args.node, (node.name for node in pools.status.nodes))
+    if pools.live.status.node(args.node) is None:
+        raise no_such("node", args.node, (node.name for node in pools.live.status.nodes))
     if args.device is None:
         done = repair_node(pools, args.node, is_dry_run=args.dry_run)
     else:

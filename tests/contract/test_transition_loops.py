@@ -30,12 +30,12 @@ class Live:
         self.said = []
         monkeypatch.setattr(transition_loops.node_clocks, "read_latest", lambda host: host.wall_clock())
         monkeypatch.setattr(transition_loops.primary_role, "list_named", lambda _guest: ["r1"])
-        monkeypatch.setattr(cib, "apply_edit", lambda _host, edit: self.edit(edit))
 
     def edit(self, edit):
         root = cib.parse_tree(self.path.read_text())
-        edit(root)
+        result = edit(root)
         self.path.write_text(cib.format_tree(root))
+        return result
 
     def set_standby(self, node, value):
         argv = ("crm_attribute", "-t", "nodes", "-N", node, "-n", "standby", "-v", value)
@@ -55,7 +55,9 @@ class Live:
         """Run the step, with the patience over."""
         document = cib.load(self.path.read_text())
         shown = HOST.run("crm_mon", "--output-as=xml", "--inactive", timeout=60, env={"CIB_file": str(self.path)})
-        context = SimpleNamespace(host=HOST, document=document, cib=document.records, status=crm_mon.parse(shown.out))
+        context = SimpleNamespace(
+            host=HOST, document=document, records=document.records, status=crm_mon.parse(shown.out), edit=self.edit
+        )
         retries = SimpleNamespace(is_due=lambda _subject, cause: not cause)
         return transition_loops.break_loops(context, retries, self.said.append)
 

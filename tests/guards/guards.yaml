@@ -495,7 +495,7 @@ migrate-cold-needs-leave:
 copy-disks-guest-started:
   harm: a guest moves with disks that it has written since they were copied
   file: features/migration/disk_copy.py
-  text: 'if not self._is_guest_stopped() or watch.has_run(cib.query_document(self.host).root):'
+  text: 'if not self._is_guest_stopped() or watch.has_run(LiveCluster(self.host).root):'
   instead: 'if False:'
   tests:
     - sim/test_disk_copy.py::test_a_guest_that_was_started_meanwhile_is_not_moved
@@ -1243,7 +1243,7 @@ fence-devices-before-fencing:
 old-form-restart:
   harm: the watch restarts a guest by giving its probe today's form
   file: features/reconcile/old_forms.py
-  text: 'if not is_quiet(context.host, context.document.edited(edit_all)):'
+  text: 'if not LiveCluster(context.host, context.document.edited(edit_all)).is_quiet():'
   instead: 'if False:'
   tests:
     - sim/test_stored_formats.py::test_a_probe_stays_while_its_change_would_restart_the_guest
@@ -1410,7 +1410,7 @@ resume-in-switch:
 resume-second-copy:
   harm: a paused guest is resumed while a second copy runs
   file: features/guests/pause.py
-  text: '= gather_run_states(host, live, status).get'
+  text: '= gather_run_states(live).get'
   instead: '= gather_run_states(host, live, status, only=name).get'
   tests:
     - sim/test_status.py::test_a_guest_is_not_resumed_beside_a_second_copy
@@ -1528,7 +1528,7 @@ minor-used-again:
 undo-all-conflicts:
   harm: a lost definition comes back with a disk that another guest has by now
   file: features/guests/undo.py
-  text: 'conflicts.find_objections(host, live.text, live.edited(edit).text, warn=options.report)'
+  text: 'conflicts.find_objections(host, live.text, live.document.edited(edit).text, warn=options.report)'
   instead: '()'
   tests:
     - sim/test_old_definitions.py::test_lost_definitions_are_checked_when_they_come_back
@@ -1698,7 +1698,7 @@ one-writer-of-site-replica:
 one-balance:
   harm: two nodes move guests for the same shortage, and cause another one
   file: features/migration/balance.py
-  text: 'operation.hold_lock("balance", _list_online(context), "another kvmha balance runs")'
+  text: 'operation.hold_lock("balance", context.list_online(), "another kvmha balance runs")'
   instead: 'pass'
   tests:
     - sim/test_locks_beside_claims.py::test_one_balance_measures_at_a_time
@@ -1714,7 +1714,7 @@ restore-note-reaches-all:
 site-record-reaches-all:
   harm: a replica is written although only one part of a split cluster has recorded that
   file: actions/admission/safety.py
-  text: 'if not status.has_majority:'
+  text: 'if not live.status.has_majority:'
   instead: 'if False:'
   tests:
     - sim/test_sites.py::test_a_node_that_is_cut_off_while_it_records_an_update_writes_nothing_to_the_replica
@@ -2216,7 +2216,7 @@ restore-undo-needed:
 restore-genid:
   harm: a domain controller does not learn that it was set back
   file: actions/guest_config/generation_id.py
-  text: 'cib.apply_edit(host, edit if params.get("definition") else record)'
+  text: 'LiveCluster(host).edit(edit if params.get("definition") else record)'
   instead: 'pass'
   tests:
     - sim/test_undone_restores.py::test_each_restore_renews_the_generation_id
@@ -2232,7 +2232,7 @@ restore-genid-of-a-file:
 snapshot-disks-changed:
   harm: snapshot restore overwrites a disk that is not the snapshot's
   file: features/snapshots/snapshot_restore.py
-  text: 'if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._defined:'
+  text: 'if GuestImages(host, LiveCluster(host).document, guest, as_defined=True).disks != self._defined:'
   instead: 'if False:'
   tests:
     - sim/test_guards_of_backups.py::test_a_snapshot_is_not_restored_to_disks_that_the_guest_has_left_meanwhile

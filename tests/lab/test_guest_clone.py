@@ -35,7 +35,8 @@ STILL = """\
 import os, sys
 from kvmha.actions.admission.author import find_author
 from kvmha.features.guests import clone_origin
-from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
 
 host, clone_origin.PAUSE_LIMITS_S = Host(), (6, 60)
@@ -46,7 +47,7 @@ def work():
     print(host.run("ssh", "n1", "virsh", "domstate", "new1", timeout=60).out.strip(), flush=True)
     eval(next(steps))
 
-clone_origin.Origin(GuestStore(host, query_cluster(host), options), "new1").run_while_still(work, str, str)
+clone_origin.Origin(GuestStore(LiveCluster(host), options), "new1").run_while_still(work, str, str)
 """
 
 

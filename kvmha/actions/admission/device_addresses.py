@@ -11,12 +11,12 @@ import contextlib
 from collections.abc import Iterator
 
 from kvmha.actions.admission import libvirt_access
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, Host
 from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.files import STAND_IN_LOCK
 from kvmha.tools.domain import addresses, disk_order, editor, parse_identity, stand_in
-from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.qemu import qemu_process
 
 LOCK_WAIT_S = 30.0
@@ -70,9 +70,9 @@ def read_running(host: Host, guest: GuestIdentity) -> str:
 def _query_running(host: Host, guest: GuestIdentity) -> str:
     """Return what a guest of the cluster runs with; nothing if it is stopped, or if that cannot be asked."""
     with contextlib.suppress(CommandError):
-        status = crm_mon.query(host, timeout=libvirt_access.LIBVIRT_TIMEOUT_S)
+        status = LiveCluster(host, timeout=libvirt_access.LIBVIRT_TIMEOUT_S).find_status()
         if status is not None:
-            for resource in cib.query_document(host).records.primitives():
+            for resource in LiveCluster(host).records.primitives():
                 seen = status.resource(resource.id) if status and resource.params.get("domain") == guest.name else None
                 if seen is not None and seen.nodes:
                     uri = libvirt_access.node_uri(host, resource.params, seen.nodes[0])

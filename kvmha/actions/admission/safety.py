@@ -2,49 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import primary_role
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.nodes import own_name
 from kvmha.policy.program_version import parse_version
 from kvmha.remedy import about, advise, with_remedy
-from kvmha.tools.pacemaker import crm_mon, crm_resource, crm_simulate, pacemaker_ipc
+from kvmha.tools.pacemaker import crm_resource, crm_simulate, pacemaker_ipc
 from kvmha.tools.pacemaker.cib import Cib
-from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import Guest
 
-STATUS_TIMEOUT_S = VALIDATION_TIMEOUT_S = 30.0
+VALIDATION_TIMEOUT_S = 30.0
 
 
-def query_status(host: Host) -> ClusterStatus:
-    """Return the cluster's status. Raises CommandError if no cluster answers."""
-    return crm_mon.query_again(host, timeout=STATUS_TIMEOUT_S)
-
-
-def own_node(host: Host, status: ClusterStatus) -> str:
-    """Return this node's name in the cluster; the host's own may have a domain."""
-    return own_name(host, (node.name for node in status.nodes))
-
-
-def list_online(status: ClusterStatus, allowed: Collection[str] = ()) -> tuple[str, ...]:
-    """Return the online nodes among those that a guest may run on, by default all."""
-    return tuple(
-        node.name
-        for node in status.nodes
-        if node.is_online and (node.name in allowed if allowed else node.kind in ("", "member"))
-    )
-
-
-def refuse_without_majority(host: Host, status: ClusterStatus) -> None:
+def refuse_without_majority(live: LiveCluster) -> None:
     """Raise UserError if the change might be lost: Pacemaker keeps the configuration of one part after a split."""
+    status = live.status
     unseen = [node.name for node in status.nodes if node.kind in ("", "member") and not node.is_online]
     if not status.is_quorate:
-        missing = f": {own_node(host, status)} does not see {', '.join(unseen)}" if unseen else ""
+        missing = f": {live.here} does not see {', '.join(unseen)}" if unseen else ""
         raise UserError(f"no quorum{missing}")
     unclean = [node.name for node in status.nodes if node.is_unclean]
     if unclean:
@@ -59,14 +40,14 @@ def confirm_majority(host: Host) -> None:
 
     A split shows only some seconds after the links have failed. A change waits for that, and is then made in one part.
     """
-    status = query_status(host)
-    if not status.has_majority:
+    live = LiveCluster(host)
+    if not live.status.has_majority:
         problem = with_remedy(
             "has lost contact with a node, so its last change may be lost",
             "see " + advise("kvmha status"),
             "repeat the command",
         )
-        raise CommandError((f"{own_node(host, status)}:",), problem)
+        raise CommandError((f"{live.here}:",), problem)
 
 
 def refuse_too_large(host: Host, live: Cib, after: str) -> None:

@@ -1,7 +1,7 @@
 """The frame of a command that changes something: claim, check, plan, do.
 
     with operate(host, "disk grow", guest, is_dry_run=is_dry_run) as operation:
-        plan = check_and_plan(operation.check_unfinished(query_cluster(host)))
+        plan = check_and_plan(operation.check_unfinished(LiveCluster(host).document))
         if operation.proceed():
             do(plan)
 
@@ -93,10 +93,11 @@ class Operation:
         except UserError:
             # Not at the top: the timers load this module in each run.
             from kvmha.actions.admission import safety
+            from kvmha.cluster.state.live import LiveCluster
 
             # Nothing continues that work without a majority, so that is said first.
             with contextlib.suppress(CommandError):
-                safety.refuse_without_majority(self._access.host, safety.query_status(self._access.host))
+                safety.refuse_without_majority(LiveCluster(self._access.host))
             raise
         return live
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from kvmha.actions.admission import safety
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
-from kvmha.tools.pacemaker import cib, crm_resource, probes
-from kvmha.tools.pacemaker.cib import Cib, Document, Element, move_constraint, node_status
-from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
+from kvmha.tools.pacemaker import crm_resource, probes
+from kvmha.tools.pacemaker.cib import Cib, Element, move_constraint, node_status
+from kvmha.tools.pacemaker.crm_mon import ResourceStatus
 
 NO_START = "could not start again"
 """What the monitor says of a running guest whose definition or parameters have become wrong."""
@@ -19,9 +19,9 @@ def list_required(live: Cib, name: str) -> tuple[str, ...]:
     return tuple(colocation.with_resource for colocation in own if (parse_score(colocation.score) or 0) >= INFINITY)
 
 
-def list_failed(live: Document, status: ClusterStatus, name: str) -> tuple[str, ...]:
+def list_failed(live: LiveCluster, name: str) -> tuple[str, ...]:
     """Return those that have failures, of a guest and of what it needs and is stopped."""
-    required = filter(None, map(status.resource, list_required(live.records, name)))
+    required = filter(None, map(live.status.resource, list_required(live.records, name)))
     failed = {failure.resource for failure in node_status.failed_operations(live.root)}
     failed.update(
         attribute.removeprefix("fail-count-").partition("#")[0]
@@ -47,8 +47,9 @@ def find_start_errors(root: Element, name: str) -> list[str]:
 
 def clear(host: Host, name: str, *, timeout: float) -> None:
     """Have the cluster forget a resource's failures, without a restart. Raises CommandError."""
-    status = safety.query_status(host)
-    runs_on = find_node(cib.query_document(host).root, status.resource(name))
+    live = LiveCluster(host)
+    status = live.status
+    runs_on = find_node(live.root, status.resource(name))
     if not runs_on:
         crm_resource.refresh(host, name, timeout=timeout)
         return

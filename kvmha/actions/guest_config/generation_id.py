@@ -11,6 +11,7 @@ import uuid
 from kvmha.actions.guest_config.change import read_definitions
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data.live_cluster import find_params, read_definition
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
 from kvmha.tools.domain import moved_definition
 from kvmha.tools.domain.moved_definition import GENIDS
@@ -20,7 +21,7 @@ from kvmha.tools.pacemaker.cib import Element, guest_definitions, own_properties
 
 def renew(host: Host, guest: str, options: ChangeOptions) -> None:
     """Give a guest that has a fixed generation id a new one, for its next start. Raises CommandError, UserError."""
-    document = cib.query_document(host)
+    document = LiveCluster(host).document
     params = find_params(document, guest)
     old = moved_definition.read_genid(read_definition(host, document, guest))
     if not old:
@@ -45,4 +46,4 @@ def renew(host: Host, guest: str, options: ChangeOptions) -> None:
         guest_definitions.write(root, stored)
 
     # A user's own definition stays as it is.
-    cib.apply_edit(host, edit if params.get("definition") else record)
+    LiveCluster(host).edit(edit if params.get("definition") else record)

@@ -7,10 +7,11 @@ import functools
 import re
 from collections.abc import Collection
 
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.cluster.description import parsers
 from kvmha.cluster.facts.records import GUEST_AGENTS
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
@@ -22,8 +23,6 @@ from kvmha.tools import libvirt
 from kvmha.tools.domain.interfaces import Port
 from kvmha.tools.libvirt import hook
 from kvmha.tools.network import bridges
-from kvmha.tools.pacemaker.cib import Cib
-from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 NO_VLAN = "none"
 
@@ -58,8 +57,8 @@ def plan_port(
         parsers.interface(bridge)
     except ValueError:
         raise UserError(about(name, f'not a bridge\'s name: "{bridge}" (expected one such as br0)')) from None
-    access = NodeAccess(store.host, safety.own_node(store.host, store.status))
-    online = safety.list_online(store.status, nodes)
+    access = store.live.access
+    online = store.live.list_online(nodes)
     kind = _query_kind(access, bridge, online)
     port = Port(bridge=bridge, vlan=vlan, is_open_vswitch=kind == bridges.OPEN_VSWITCH)
     if not kind:
@@ -94,10 +93,11 @@ def _find_vlan_error(node: Host, port: Port) -> str:
     return bridges.find_vlan_error(node, port.bridge, port.vlan)
 
 
-def list_bridges(host: Host, live: Cib, status: ClusterStatus) -> tuple[list[Bridge], dict[str, str]]:
+def list_bridges(live: LiveCluster) -> tuple[list[Bridge], dict[str, str]]:
     """Return this node's bridges, and by node why it is not known which of them that has."""
-    params = next((each.params for each in live.primitives() if each.agent in GUEST_AGENTS), {})
-    others = [node for node in status.nodes if not node.is_guest and node.name != safety.own_node(host, status)]
+    host = live.host
+    params = next((each.params for each in live.records.primitives() if each.agent in GUEST_AGENTS), {})
+    others = [node for node in live.status.nodes if not node.is_guest and node.name != live.here]
     online = [node.name for node in others if node.is_online]
     silent = {node.name: "it is offline" for node in others if not node.is_online}
     libvirt.import_binding()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Mapping, Sequence
 
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.actions.guest_config import change, guest_fields
 from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.guest_config.machine_fields import not_valid
@@ -97,10 +97,10 @@ class GuestNodes:
         resource = store.live.records.resource(name)
         params = resource.params if resource is not None else guest_params(guest, cluster)
         self._named = cluster.new_guests or NewGuests()
-        online = safety.list_online(store.status, guest.nodes)
+        online = store.live.list_online(guest.nodes)
         uris = {node: libvirt_access.node_uri(host, params, node) for node in online}
         self._nodes, silent = node_processors.query_nodes(host, uris, kind)
-        self._own = self._nodes.get(safety.own_node(host, store.status))
+        self._own = self._nodes.get(store.live.here)
         others = guest.nodes or [node.name for node in cluster.nodes]
         silent |= {node: "it is not online" for node in others if node not in online}
         last = node_processors.read_last(host, sorted(silent)) if silent else {}

@@ -27,8 +27,9 @@ from kvmha.cluster.description import description_text, primary_role
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import ObjectionsError, UserError
-from kvmha.host import CommandError, Host
+from kvmha.host import Host
 from kvmha.policy.claims import CHANGE, ClaimKind
 from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
@@ -38,9 +39,7 @@ from kvmha.tools.domain.accelerator import DEVICE, EMULATED, is_emulated
 from kvmha.tools.domain.completion import list_inherited_notes
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import Document
-from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
-from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 from kvmha.tools.qemu import qemu_process
 
 START_TIMEOUT_S = 600.0
@@ -71,19 +70,18 @@ class GuestStore:
     needs_place = False
     """Whether a new guest that would start nowhere is refused, even with --override."""
 
-    def __init__(self, host: Host, live: Document, options: ChangeOptions) -> None:
-        self.host = host
+    def __init__(self, live: LiveCluster, options: ChangeOptions) -> None:
+        self.host = live.host
         self.options = options
         self._warned: set[str] = set()
         for message in self.read(live):
             options.report(message)
 
-    def read(self, live: Document | None = None) -> tuple[str, ...]:
+    def read(self, live: LiveCluster | None = None) -> tuple[str, ...]:
         """Ask the cluster again; return what of its description cannot be used."""
-        self.live = live or query_cluster(self.host)
-        self.status = safety.query_status(self.host)
-        safety.refuse_without_majority(self.host, self.status)
-        self.described, unread = read_description(self.host, self.live)
+        self.live = live or LiveCluster(self.host).require()
+        safety.refuse_without_majority(self.live)
+        self.described, unread = read_description(self.host, self.live.document)
         return unread
 
     def warn_once(self, message: str) -> None:
@@ -95,8 +93,9 @@ class GuestStore:
     def describe_load(self) -> object:
         """Return a value that is another one once a node or a guest has changed, or a guest has moved."""
         live = self.live.records
-        guests = [(each, self.status.resource(each.id)) for each in live.primitives() if each.agent in GUEST_AGENTS]
-        nodes = [node.replace(attributes={}) for node in self.status.nodes]
+        status = self.live.status
+        guests = [(each, status.resource(each.id)) for each in live.primitives() if each.agent in GUEST_AGENTS]
+        nodes = [node.replace(attributes={}) for node in status.nodes]
         return guests, nodes, live.nodes, read_definitions(self.live.root)
 
     def check(
@@ -113,7 +112,7 @@ class GuestStore:
         The agent, the nodes and the room are not asked again for a guest that ``is_admitted``.
         """
         primary_role.refuse_retired(self.live.records)
-        root = self.live.copy_tree()
+        root = self.live.document.copy_tree()
         unstored = planned.apply(root)
         if unstored and planned.previous is not None:
             raise UserError(unstored)
@@ -152,7 +151,7 @@ class GuestStore:
 
     def write(self, planned: GuestChange) -> None:
         """Make a change that is checked. Raises UserError if the guest has changed since."""
-        cib.apply_edit(self.host, planned.apply)
+        self.live.edit(planned.apply)
         is_kept_whole = planned.previous is None and planned.fields.keys() <= KEPT_FIELDS
         if self.described is not None and planned.fields and not is_kept_whole:
             entry = description_text.format_guest(planned.name, description_text.hide_in_fields(planned.fields))
@@ -199,7 +198,7 @@ class GuestStore:
 
         Of one that was down, earlier failures are forgotten, so that it is tried again.
         """
-        before = self.status.resource(name)
+        before = self.live.status.resource(name)
         if before is not None and not before.nodes:
             crm_resource.refresh(self.host, name, timeout=REFRESH_TIMEOUT_S)
         start = guest_watch.wait_for_start(self.host, name, timeout=START_TIMEOUT_S, may_be_stopped=True)
@@ -207,7 +206,7 @@ class GuestStore:
 
     def history(self, name: str) -> History:
         """Return the earlier definitions of a guest, from all nodes."""
-        return open_history(self.host, self.live, self.status, name, self.options.warn)
+        return open_history(self.live, name, self.options.warn)
 
     def _find_objections(
         self, planned: GuestChange, after: Document, future_files: Collection[str], is_admitted: bool
@@ -240,9 +239,9 @@ class GuestStore:
 
     def list_running(self, planned: GuestChange) -> list[str]:
         """Return the nodes that run a new guest already. The cluster probes all, also those that it may not use."""
-        here = safety.own_node(self.host, self.status)
-        asked = [node for node in safety.list_online(self.status) if node != here]
-        params = find_guest(self.live.edited(planned.apply).records, planned.name).params
+        here = self.live.here
+        asked = [node for node in self.live.list_online() if node != here]
+        params = find_guest(self.live.document.edited(planned.apply).records, planned.name).params
         new = planned.definition
         others = other_nodes.query(self.host, asked, params, new.xml)
         running = [here] if qemu_process.find_processes(self.host, GuestIdentity(name=new.name, uuid=new.uuid)) else []
@@ -261,8 +260,8 @@ class GuestStore:
             name,
             planned.definition,
             resource.params if resource is not None else {},
-            here=safety.own_node(self.host, self.status),
-            nodes=safety.list_online(self.status, planned.guest.nodes),
+            here=self.live.here,
+            nodes=self.live.list_online(planned.guest.nodes),
             unreachable=set(),
             warn=options.warn,
             future_files=future_files,
@@ -274,8 +273,8 @@ class GuestStore:
             name,
             planned.stored.xml,
             after.text,
-            here=safety.own_node(self.host, self.status),
-            online=safety.list_online(self.status),
+            here=self.live.here,
+            online=self.live.list_online(),
             previous=planned.previous.xml if planned.previous and earlier.nodes == planned.guest.nodes else "",
             # Only a new guest gets a file outside the pools.
             planned=future_files if planned.previous else (),
@@ -311,18 +310,12 @@ def claim_guests(
     with operate(
         host, options.command, *names, kind=kind, details=details, remedy=remedy, is_dry_run=options.is_dry_run
     ) as operation:
-        yield operation, GuestStore(host, operation.check_unfinished(query_cluster(host), order=order), options)
+        live = LiveCluster(host).require()
+        operation.check_unfinished(live.document, order=order)
+        yield operation, GuestStore(live, options)
         if operation.has_changed:
             # What a node has changed while it was cut off is dropped when it returns.
             safety.confirm_majority(host)
-
-
-def query_cluster(host: Host) -> Document:
-    """Return the live CIB at the start of a command. Raises UserError if no cluster answers."""
-    try:
-        return cib.query_document(host)
-    except CommandError as error:
-        raise no_answer_error(error) from None
 
 
 def read_description(host: Host, live: Document) -> tuple[ClusterDescription | None, tuple[str, ...]]:
@@ -334,6 +327,6 @@ def read_description(host: Host, live: Document) -> tuple[ClusterDescription | N
     return applied, (*unread, *problems)
 
 
-def open_history(host: Host, live: Document, status: ClusterStatus, name: str, warn: Callable[[str], None]) -> History:
+def open_history(live: LiveCluster, name: str, warn: Callable[[str], None]) -> History:
     """Return the earlier definitions of a guest, also of one that was removed; ``warn`` gets the silent nodes."""
-    return History(host, old_configurations.find_uris(host, live.records, status, name), warn)
+    return History(live.host, old_configurations.find_uris(live, name), warn)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Mapping, Sequence
 
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.actions.guest_config import change
 from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.cluster.description import render
@@ -43,7 +43,7 @@ def _query_offers(store: GuestStore, name: str, xml: str, fields: Sequence[str])
     host = store.host
     bare = new_machine.with_storage(xml, dict.fromkeys(disk.target for disk in parse_disks(xml)))
     planned = change.plan_addition(
-        host, store.live, store.described, bare, fields, source=name, author=store.options.author
+        host, store.live.document, store.described, bare, fields, source=name, author=store.options.author
     )
     rendered = cib.parse(render.render_guests(planned.after))
     params = rendered.effective(change.find_guest(rendered, planned.name)).params
@@ -52,7 +52,7 @@ def _query_offers(store: GuestStore, name: str, xml: str, fields: Sequence[str])
         libvirt.import_binding()
         return Capabilities(host, uri, lambda: TIMEOUT_S).query_offer()
 
-    online = safety.list_online(store.status, planned.guest.nodes)
+    online = store.live.list_online(planned.guest.nodes)
     calls = [functools.partial(query, libvirt_access.node_uri(host, params, node)) for node in online]
     answers = dict(zip(online, host.call_in_parallel(calls, what="libvirt", timeout=TIMEOUT_S)))
     for node in planned.guest.nodes or [each.name for each in planned.after.nodes]:

@@ -7,9 +7,10 @@ import functools
 import re
 from collections.abc import Callable, Iterator, Mapping
 
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.guest_processes import libvirt_uri
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.record import Record
@@ -20,7 +21,6 @@ from kvmha.tools.domain import disk_elements, disk_sources, parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
-from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 FOLDER = "/var/lib/pacemaker/cib"
@@ -108,12 +108,11 @@ def _find_definition(definitions: Mapping[str, StoredDefinition], name: str, uui
     return next((each for each in candidates if parse_identity(each.xml.encode()).uuid == uuid), definitions.get(name))
 
 
-def find_uris(host: Host, live: cib.Cib, status: ClusterStatus, name: str) -> dict[str, str]:
+def find_uris(live: LiveCluster, name: str) -> dict[str, str]:
     """Return where the libvirt of each other online node is reached: as for a guest, or for any if that is gone."""
-    guests = [each for each in live.primitives() if each.agent in GUEST_AGENTS]
+    guests = [each for each in live.records.primitives() if each.agent in GUEST_AGENTS]
     params = next((each.params for each in sorted(guests, key=lambda guest: guest.id != name)), {})
-    here = safety.own_node(host, status)
-    return {node: libvirt_uri(params, node) for node in safety.list_online(status) if node != here}
+    return {node: libvirt_uri(params, node) for node in live.list_online() if node != live.here}
 
 
 def _read_own_files(host: Host) -> Iterator[bytes]:

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.cluster.description.fields import DrbdResource
 from kvmha.cluster.description.guest_sizes import DRBD_DEVICE, drbd_resource
 from kvmha.cluster.state.guest_processes import read_identity
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, Host
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.libvirt.disk_changes import DiskChanges
@@ -52,7 +53,7 @@ def find_open(host: Host, guest: Resource, disks: Collection[str], resources: It
     """Return those of the disks that a guest has open, or may have. Raises CommandError if no cluster answers."""
     if not disks:
         return set()
-    seen = safety.query_status(host).resource(guest.id)
+    seen = LiveCluster(host).status.resource(guest.id)
     if seen is None or not seen.is_managed or seen.pending not in ("", "Monitoring") or len(seen.nodes) > 1:
         return set(disks)
     if not seen.nodes:

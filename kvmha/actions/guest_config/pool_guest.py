@@ -100,7 +100,7 @@ class PoolGuest:
 
     def _open_pools(self) -> None:
         store = self.store
-        self.pools = ClusterPools(self.host, store.live.records, store.described, store.status, self.options.report)
+        self.pools = ClusterPools(store.live, store.described, self.options.report)
 
     def read_cluster(self) -> None:
         """Read the configuration and the pools again."""
@@ -164,7 +164,7 @@ class PoolGuest:
         own = [self._uuid(disk) for disk in self.pools.disks.values() if disk.guest == self.name]
         is_known = kept is not None and definition.parse(kept.xml, self.name).uuid in own
         if not is_known or self.store.live.records.resource(self.name) is None:
-            refuse_known_guest(self.host, self.store.live, self.name)
+            refuse_known_guest(self.host, self.store.live.document, self.name)
             return None
         disk = self._find_ordered_disk()
         if not self._has_other_arguments(disk):
@@ -250,7 +250,7 @@ class PoolGuest:
     def _plan_addition(self, xml: str, fields: Sequence[str]) -> GuestChange:
         store = self.store
         return change.plan_addition(
-            self.host, store.live, store.described, xml, fields, source=self.name, author=self.options.author
+            self.host, store.live.document, store.described, xml, fields, source=self.name, author=self.options.author
         )
 
     def report_disks(self) -> None:
@@ -278,7 +278,7 @@ class PoolGuest:
                 self.options.report(
                     f"{self.name}: {disk.name} is left from an earlier attempt, and is kept for seven days"
                 )
-                cib.apply_edit(self.host, functools.partial(self._give_up, disk))
+                self.store.live.edit(functools.partial(self._give_up, disk))
         if is_changed and not self.is_filled:
             self.read_cluster()
             self.plan(self._orders)
@@ -305,7 +305,7 @@ class PoolGuest:
             for disk in self.disks:
                 self.pools.edit(root, disk, origin=self._filled)
 
-        cib.apply_edit(self.host, edit)
+        self.store.live.edit(edit)
 
     def add(self, xml: str, *, is_stopped: bool = False, also: Sequence[Callable[[Element], None]] = ()) -> Addition:
         """Add the guest, give it its disks and make the edits ``also`` in one transaction, and wait until it runs."""

@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kvmha import dates
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.protection.node_points import RESTART_MARK
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.files import CLUSTER_LOCKS
-from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
+from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import editor, node_status
 from kvmha.tools.systemd import systemctl
 
@@ -46,7 +47,7 @@ def is_on(live: cib.Cib) -> bool:
 def enter_maintenance(access: NodeAccess) -> str:
     """Begin the maintenance, or take it over, and return its mark. Raises CommandError."""
     mark = f"{access.here} at {dates.format_local(access.host.wall_clock())}"
-    cib.apply_edit(access.host, lambda root: _write(root, mark))
+    LiveCluster(access.host).edit(lambda root: _write(root, mark))
     return mark
 
 
@@ -62,7 +63,7 @@ def _end(access: NodeAccess, mark: str) -> None:
         if read_mark(cib.read_records(root)) == mark:
             _write(root)
 
-    cib.apply_edit(access.host, edit)
+    LiveCluster(access.host).edit(edit)
 
 
 def is_restarting(access: NodeAccess, node: str) -> bool:
@@ -74,10 +75,10 @@ def is_restarting(access: NodeAccess, node: str) -> bool:
 def try_to_end(access: NodeAccess, mark: str, *, allows_restart: bool = False) -> str:
     """End the maintenance, or return why it has to go on. Raises CommandError."""
     host = access.host
-    for node in crm_mon.query_again(host, timeout=QUERY_TIMEOUT_S).nodes:
+    for node in LiveCluster(host, timeout=QUERY_TIMEOUT_S).status.nodes:
         if node.is_online and is_restarting(access, node.name):
             return f"{node.name} restarts its cluster services"
-    status = crm_mon.query_again(host, timeout=QUERY_TIMEOUT_S)
+    status = LiveCluster(host, timeout=QUERY_TIMEOUT_S).status
     for node in status.nodes:
         if not node.is_unclean and (node.is_pending or not node.is_online):
             remedy = (
@@ -97,7 +98,7 @@ def try_to_end(access: NodeAccess, mark: str, *, allows_restart: bool = False) -
 
 def _predict_harm(access: NodeAccess) -> str:
     """Return what the end would interrupt: a node forgets its promotion scores, and gets them back by its probes."""
-    live = cib.query_document(access.host, timeout=QUERY_TIMEOUT_S)
+    live = LiveCluster(access.host, timeout=QUERY_TIMEOUT_S).document
     with crm_simulate.temporary_folder() as folder:
         plan = crm_simulate.transition(access.host, live.edited(_write).text, folder=folder)
     has_probes = any(action.operation == "monitor" and not action.interval_ms for action in plan.graph)
@@ -110,17 +111,16 @@ def _predict_harm(access: NodeAccess) -> str:
     return ""
 
 
-def end_if_orphaned(
-    access: NodeAccess, live: cib.Cib, status: crm_mon.ClusterStatus, say: Callable[[str], None]
-) -> bool:
+def end_if_orphaned(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """End the maintenance of a command that has died; tell whether there was none. Raises CommandError."""
-    mark = read_mark(live)
-    owner = status.node(mark.partition(" ")[0])
-    if owner is None or not status.is_quorate:
+    access = live.access
+    mark = read_mark(live.records)
+    owner = live.status.node(mark.partition(" ")[0])
+    if owner is None or not live.status.is_quorate:
         return owner is None
     if owner.is_online and lock.is_held_on(access, owner.name, f"{CLUSTER_LOCKS.path}/{SETUP_LOCK}"):
         return False
-    if not is_on(live):
+    if not is_on(live.records):
         _end(access, mark)
     elif not try_to_end(access, mark):
         say("ended the maintenance mode of a kvmha cluster setup that was interrupted (run it again)")

@@ -20,6 +20,7 @@ from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.guest_data.freeze import has_agent
 from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.cluster.facts.records import ADDRESS_AGENTS, GUEST_AGENTS
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.host.interruption import Undisturbed
@@ -29,7 +30,7 @@ from kvmha.policy.timing import STOP_RESERVE_S
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.libvirt import LibvirtError, kept_shutdown
 from kvmha.tools.libvirt.kept_shutdown import KeptShutdown
-from kvmha.tools.pacemaker import cib, rest
+from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Document, move_constraint, target_role
 from kvmha.tools.qemu import qemu_process
@@ -118,7 +119,7 @@ class GuestShutdown:
         finally:
             # Where that fails, kvmha cluster watch does it.
             with Undisturbed(), contextlib.suppress(CommandError, UserError):
-                if self._is_same_run() and rest.is_at_rest(self._host, cib.query_document(self._host)):
+                if self._is_same_run() and LiveCluster(self._host).is_at_rest():
                     self._libvirt.call_off_shutdown(self._identity)
 
     @contextlib.contextmanager
@@ -252,12 +253,12 @@ class GuestShutdown:
     def _require_majority(self) -> None:
         """Raise NotShutDownError if the cluster has split or lost a node during the wait."""
         try:
-            safety.refuse_without_majority(self._host, safety.query_status(self._host))
+            safety.refuse_without_majority(LiveCluster(self._host))
         except UserError as error:
             raise NotShutDownError(about(self._name, "has shut down, and boots again: " + error.statement)) from None
 
     def _is_stop_ordered(self) -> bool:
         """Tell whether somebody else has had the cluster stop the guest meanwhile."""
-        live = cib.query_document(self._host).records
+        live = LiveCluster(self._host).records
         resource = live.resource(self._name)
         return resource is not None and target_role.is_stopped(live, resource)

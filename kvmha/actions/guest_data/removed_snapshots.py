@@ -6,9 +6,9 @@ import contextlib
 from collections.abc import Collection
 
 from kvmha.actions.guest_data import snapshot_volumes
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandMissing, Host
 from kvmha.store.files import SNAPSHOT_RECORDS
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Element, own_properties
 
 BLOCK = "kvmha-removed-snapshots"
@@ -36,7 +36,7 @@ def note(host: Host, snapshot_id: str, nodes: Collection[str]) -> None:
         for node in nodes:
             own_properties.change_notes(root, BLOCK, node, added=[snapshot_id])
 
-    cib.apply_edit(host, edit)
+    LiveCluster(host).edit(edit)
 
 
 def remove(host: Host, node: str, ids: set[str]) -> list[str]:
@@ -47,5 +47,5 @@ def remove(host: Host, node: str, ids: set[str]) -> list[str]:
     snapshot_volumes.remove_snapshots(host, own.values())
     for snapshot_id in sorted(ids):
         remove_record(host, snapshot_id)
-    cib.apply_edit(host, lambda root: own_properties.change_notes(root, BLOCK, node, done=ids))
+    LiveCluster(host).edit(lambda root: own_properties.change_notes(root, BLOCK, node, done=ids))
     return sorted(own)

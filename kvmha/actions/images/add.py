@@ -10,7 +10,6 @@ import hashlib
 from collections.abc import Mapping
 from typing import Literal
 
-from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.command_frame.progress import Progress
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
@@ -20,12 +19,11 @@ from kvmha.actions.images.downloads import Checksum
 from kvmha.actions.images.inventory import ListedImage
 from kvmha.actions.images.node_copies import NodeImages
 from kvmha.actions.images.sources import Source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record
 from kvmha.remedy import about
-from kvmha.tools.pacemaker import cib
 
 ImageResult = Literal["added", "copied", "unchanged", "removed"]
 
@@ -80,7 +78,7 @@ class _Addition:
         self._store = store
         self._host = store.host
         self._order = order
-        self._access = NodeAccess(store.host, safety.own_node(store.host, store.status))
+        self._access = store.live.access
         self._label = sources.describe(order.source)
         self._report = store.options.report
         self._known = catalog.read(store.live.records).get(order.name)
@@ -104,7 +102,7 @@ class _Addition:
             image = self._receive(answers, image)
         lacking = [node for node, each in answers.items() if each.lacks(image) and not each.error]
         result: ImageResult = "added" if known is None else "copied" if lacking else "unchanged"
-        for node in inventory.list_offline(self._store.status):
+        for node in inventory.list_offline(self._store.live.status):
             self._report(f"{image.name}: {node} is offline, and fetches the image when it is back")
         if lacking and self._operation.proceed():
             answers = self._spread(image)
@@ -130,7 +128,7 @@ class _Addition:
         return self._host.exists(self._order.source) and self._host.kind(self._order.source) == "file"
 
     def _query_nodes(self) -> dict[str, NodeImages]:
-        return node_copies.query(self._access, self._store.live.records, safety.list_online(self._store.status))
+        return node_copies.query(self._access, self._store.live.records, self._store.live.list_online())
 
     def _read_file(self) -> Image:
         """Return the image that the source is, without a copy. Of a compressed one the kind is not known."""
@@ -175,7 +173,7 @@ class _Addition:
                 catalog.refuse_other(image, draft.sha256)
                 self._operation.note_change()
                 own_copies.keep(host, draft, image)
-                cib.apply_edit(host, functools.partial(catalog.write, image=image))
+                LiveCluster(host).edit(functools.partial(catalog.write, image=image))
         return image
 
     def _refuse_no_room(self, answers: Mapping[str, NodeImages], size: int) -> None:

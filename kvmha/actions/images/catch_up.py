@@ -8,18 +8,16 @@ import functools
 from kvmha import decision_journal
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.progress import Say
-from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.images import catalog, inventory, node_copies, own_copies
 from kvmha.actions.images.catalog import Image
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes import calls
-from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call, CallError, Nothing
 from kvmha.nodes.lock import HeldError
 from kvmha.remedy import join
 from kvmha.store.files import IMAGE_FILES
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Document, own_properties
 from kvmha.tools.systemd import background, systemctl
 
@@ -54,15 +52,14 @@ def catch_up(host: Host, say: Say) -> list[str]:
     tried = set[str]()
     while True:
         tidy_up(host, say)
-        live = query_cluster(host)
-        image = next((each for each in _list_lacking(host, live) if each.file not in tried), None)
+        live = LiveCluster(host).require()
+        image = next((each for each in _list_lacking(host, live.document) if each.file not in tried), None)
         if image is None:
             return errors
         tried.add(image.file)
-        status = safety.query_status(host)
-        answers = node_copies.query(_access(host), live.records, safety.list_online(status))
+        answers = node_copies.query(live.access, live.records, live.list_online())
         try:
-            node_copies.fetch(_access(host), image, [node for node, each in answers.items() if each.has(image)])
+            node_copies.fetch(live.access, image, [node for node, each in answers.items() if each.has(image)])
             say(f"{image.name}: this node now has a copy of the image")
         except UserError as error:
             errors.append(str(error))
@@ -83,26 +80,22 @@ def _answer_tidy_up(host: Host, _request: Nothing) -> Nothing:
 
 def tidy_up(host: Host, say: Say) -> None:
     """Delete the drafts of dead commands, and the copies of removed images. Raises UserError, CommandError."""
-    status = safety.query_status(host)
-    safety.refuse_without_majority(host, status)
-    here = safety.own_node(host, status)
+    live = LiveCluster(host)
+    safety.refuse_without_majority(live)
+    here = live.here
     for name in own_copies.list_drafts(host):
         with contextlib.suppress(HeldError), own_copies.hold(host, name):
             say(f"{name}: deleting the incomplete copy that an interrupted command has left")
-    for file in _list_removed(host, query_cluster(host), here):
+    for file in _list_removed(host, live.require().document, here):
         path = f"{IMAGE_FILES.path}/{file}"
         # Who adds an image holds it until it is listed.
         with contextlib.suppress(HeldError), own_copies.hold(host, catalog.name_image(path)):
-            if file in _list_removed(host, live := query_cluster(host), here):
+            if file in _list_removed(host, live.refresh().require().document, here):
                 if host.exists(path) and path in inventory.list_unlisted(host, live.records):
                     say(f"{path}: deleting it, as the image was removed")
                     host.remove(path)
                 note = functools.partial(own_properties.change_notes, block=catalog.REMOVED, node=here, done=[file])
-                cib.apply_edit(host, note)
-
-
-def _access(host: Host) -> NodeAccess:
-    return NodeAccess(host, safety.own_node(host, safety.query_status(host)))
+                live.edit(note)
 
 
 def _list_lacking(host: Host, live: Document) -> list[Image]:

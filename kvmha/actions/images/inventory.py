@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvmha.actions.admission import safety
 from kvmha.actions.guest_config.change import read_definitions
-from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.images import catalog, node_copies, own_copies
 from kvmha.actions.images.catalog import Image
 from kvmha.actions.images.node_copies import NodeImages
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
-from kvmha.nodes.access import NodeAccess
 from kvmha.record import Record, plain
 from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.pacemaker.cib import Cib, Element
@@ -48,18 +46,16 @@ class Listing(Record):
 
 def list_images(host: Host) -> Listing:
     """Return the images; the nodes are asked only if there are any. Raises UserError, CommandError."""
-    live = query_cluster(host)
+    live = LiveCluster(host).require()
     images = catalog.read(live.records).values()
     unlisted = tuple(list_unlisted(host, live.records))
     if not images:
         return Listing(images=(), unanswered={}, unlisted=unlisted)
-    status = safety.query_status(host)
-    access = NodeAccess(host, safety.own_node(host, status))
-    answers = node_copies.query(access, live.records, safety.list_online(status))
+    answers = node_copies.query(live.access, live.records, live.list_online())
     errors = {node: answer.error for node, answer in answers.items() if answer.error}
     return Listing(
         images=tuple(describe(image, live.root, answers) for image in images),
-        unanswered={**errors, **dict.fromkeys(list_offline(status), "offline")},
+        unanswered={**errors, **dict.fromkeys(list_offline(live.status), "offline")},
         unlisted=unlisted,
     )
 

@@ -6,12 +6,12 @@ import contextlib
 import functools
 from collections.abc import Collection, Iterable, Mapping
 
-from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.progress import Progress, Say, say_nothing
-from kvmha.actions.guest_config.guest_store import GuestStore, query_cluster
+from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.images import catalog, own_copies, sources
 from kvmha.actions.images.catalog import Image
 from kvmha.cluster.facts.records import GUEST_AGENTS
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.missing_files import LIBVIRT_FOLDER
 from kvmha.errors import UserError
 from kvmha.host import CommandFailed, Host
@@ -64,13 +64,13 @@ FETCH_IMAGE = Call("image-fetch", FetchRequest, Nothing)
 
 @LIST_IMAGES.answered_by
 def _answer_list(host: Host, _request: Nothing) -> NodeImages:
-    return read_own(host, query_cluster(host).records)
+    return read_own(host, LiveCluster(host).require().records)
 
 
 @FETCH_IMAGE.answered_by
 def _answer_fetch(host: Host, request: FetchRequest) -> Nothing:
-    access = NodeAccess(host, safety.own_node(host, safety.query_status(host)))
-    fetch(access, catalog.find(query_cluster(host).records, request.name), request.holders)
+    live = LiveCluster(host).require()
+    fetch(live.access, catalog.find(live.records, request.name), request.holders)
     return Nothing()
 
 
@@ -169,13 +169,12 @@ def provide(store: GuestStore, name: str, kind: str, *, option: str, nodes: Coll
     Raises UserError, which begins with ``option``; a node that cannot get it is an objection. A dry run copies nothing.
     """
     live = store.live.records
-    status = store.status
     image = catalog.find(live, name, option=option)
-    access = NodeAccess(store.host, safety.own_node(store.host, status))
+    access = store.live.access
     if image.kind != kind:
         raise UserError(about(option, f"{name} is {catalog.NOUNS[image.kind]} (expected {catalog.NOUNS[kind]})"))
-    wanted = safety.list_online(status, nodes)
-    answers = query(access, live, safety.list_online(status))
+    wanted = store.live.list_online(nodes)
+    answers = query(access, live, store.live.list_online())
     holders = [node for node, answer in answers.items() if answer.has(image)]
     errors = {node: answers[node].error for node in wanted if answers[node].error}
     lacking = [node for node in wanted if answers[node].lacks(image) and node not in errors]

@@ -11,10 +11,8 @@ from kvmha.actions.images.add import ImageChange
 from kvmha.actions.images.catch_up import TIDY_UP
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Nothing
 from kvmha.remedy import about, advise
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element
 
 REMOVED = "the image is removed; each node deletes its copy by itself"
@@ -24,9 +22,9 @@ def remove_image(host: Host, name: str, options: ChangeOptions) -> ImageChange:
     """Remove an image that no guest has. Raises UserError, CommandError."""
     with claim_guests(host, options, details=name, remedy=REMOVED) as (operation, store):
         live = store.live
-        access = NodeAccess(host, safety.own_node(host, store.status))
+        access = live.access
         image = catalog.find(live.records, name)
-        answers = node_copies.query(access, live.records, safety.list_online(store.status))
+        answers = node_copies.query(access, live.records, live.list_online())
         listed = inventory.describe(image, live.root, answers)
         _refuse_used(name, listed.guests)
         unknown = {node: each.error for node, each in answers.items() if each.error}
@@ -35,10 +33,10 @@ def remove_image(host: Host, name: str, options: ChangeOptions) -> ImageChange:
         def edit(root: Element) -> None:
             # A colleague may have put it into a drive since.
             _refuse_used(name, inventory.list_defined(image.path, root))
-            catalog.remove(root, image, [*answers, *inventory.list_offline(store.status)])
+            catalog.remove(root, image, [*answers, *inventory.list_offline(live.status)])
 
         if operation.proceed(by_transaction=True):
-            cib.apply_edit(host, edit)
+            live.edit(edit)
             # The record of a node that is cut off would come back, without a copy.
             safety.confirm_majority(host)
             for node in (node for node in answers if node not in unknown):

@@ -17,10 +17,9 @@ from kvmha.actions.pools.folder_storage import FolderStorage
 from kvmha.actions.pools.rbd_storage import RbdStorage
 from kvmha.actions.pools.storage import PoolStorage
 from kvmha.cluster.description.fields import ClusterDescription
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
-from kvmha.host import CommandError, Host
-from kvmha.nodes import own_name
-from kvmha.nodes.access import NodeAccess
+from kvmha.host import CommandError
 from kvmha.policy import pools
 from kvmha.policy.claims import READ
 from kvmha.policy.formats import format_bytes
@@ -29,7 +28,6 @@ from kvmha.policy.pools import MADE, MAKING, READY, PoolDisk
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import cib, node_clocks
 from kvmha.tools.pacemaker.cib import Cib, Element, pool_disks
-from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 if TYPE_CHECKING:
     from kvmha.record import FieldOf
@@ -37,29 +35,16 @@ if TYPE_CHECKING:
 KINDS: dict[str, type[PoolStorage]] = {"drbd": DrbdStorage, "folder": FolderStorage, "rbd": RbdStorage}
 
 
-def list_members(status: ClusterStatus) -> list[str]:
-    """Return the nodes on which a command may run."""
-    return [node.name for node in status.nodes if node.is_online and node.kind in ("", "member")]
-
-
 class ClusterPools:
     """The pools as one command has found them. Methods raise UserError before they change anything, or CommandError."""
 
-    def __init__(
-        self,
-        host: Host,
-        live: Cib,
-        described: ClusterDescription | None,
-        status: ClusterStatus,
-        report: Callable[[str], None],
-    ) -> None:
-        self.host = host
+    def __init__(self, live: LiveCluster, described: ClusterDescription | None, report: Callable[[str], None]) -> None:
+        self.host = live.host
         self.live = live
         self.described = described
-        self.status = status
         self.report = report
-        self.access = NodeAccess(host, own_name(host, (node.name for node in status.nodes)))
-        self.disks = pool_disks.read(live)
+        self.access = live.access
+        self.disks = pool_disks.read(live.records)
         self._storages: dict[str, PoolStorage] = {}
         self._sizes: dict[str, int] = {}
 
@@ -84,7 +69,7 @@ class ClusterPools:
             raise no_such("pool", name, self.names)
         if name not in self._storages:
             pool = self.described.pools[self.names.index(name)]
-            self._storages[name] = KINDS[pool.kind](pool, self.described, self.status, self.access, self.report)
+            self._storages[name] = KINDS[pool.kind](pool, self.described, self.live.status, self.access, self.report)
         return self._storages[name]
 
     def find_by_source(self, source: str) -> PoolDisk | None:
@@ -99,9 +84,8 @@ class ClusterPools:
     def hold(self, guest: str, verb: str = "pool") -> Iterator[None]:
         """Keep changes from a guest and its disks, as a step of the command; ``disks`` is read again then."""
         with operate(self.host, verb, guest, kind=READ) as operation:
-            operation.hold_disks_lock(guest, list_members(self.status))
-            self.live = operation.check_unfinished(cib.query_document(self.host)).records
-            self.disks = pool_disks.read(self.live)
+            operation.hold_disks_lock(guest, self.live.list_online())
+            self.disks = pool_disks.read(operation.check_unfinished(self.live.refresh_cib()).records)
             yield
 
     def refuse_no_room(self, pool: str, needed: int = 0) -> None:
@@ -155,7 +139,7 @@ class ClusterPools:
                 return disk
         self.refuse_no_room(new.pool, needed)
         storage.check_new_disk()
-        planned = self._locate(new, self.live)
+        planned = self._locate(new, self.live.records)
         self.report_oversize(planned, size)
         return planned
 
@@ -174,19 +158,19 @@ class ClusterPools:
 
     def reserve(self, planned: PoolDisk) -> PoolDisk:
         """Take a planned disk's name, device and port in one transaction; they differ if another command was first."""
-        reserved = [planned]
 
-        def edit(root: Element) -> None:
+        def edit(root: Element) -> PoolDisk:
             live = cib.read_records(root)
             known = [disk for disk in pool_disks.read(live).values() if disk.id == planned.id]
             if any(disk.state == pools.DELETING for disk in known) or (planned.state != MAKING and not known):
                 raise UserError(about(planned.name, "deleted in the meantime"))
-            reserved[0] = known[0].replace(unused_since=0.0) if known else self._locate(planned, live)
-            pool_disks.write(root, reserved[0])
+            disk = known[0].replace(unused_since=0.0) if known else self._locate(planned, live)
+            pool_disks.write(root, disk)
+            return disk
 
-        cib.apply_edit(self.host, edit)
-        self.disks[reserved[0].name] = reserved[0]
-        return reserved[0]
+        reserved = self.live.edit(edit)
+        self.disks[reserved.name] = reserved
+        return reserved
 
     def make(self, disk: PoolDisk, node: str) -> PoolDisk:
         """Make a reserved disk, or bring one that was made to this node, which can then write to it."""
@@ -195,7 +179,7 @@ class ClusterPools:
 
     def update(self, disk: PoolDisk, **changes: FieldOf[PoolDisk]) -> PoolDisk:
         """Change fields of a disk's record in a transaction of its own."""
-        cib.apply_edit(self.host, lambda root: self.edit(root, disk, **changes))
+        self.live.edit(lambda root: self.edit(root, disk, **changes))
         return self.disks[disk.name]
 
     def edit(self, root: Element, disk: PoolDisk, **changes: FieldOf[PoolDisk]) -> None:
@@ -223,5 +207,5 @@ class ClusterPools:
         if isinstance(storage, DrbdStorage) and storage.off in disk.nodes:
             self.update(disk, nodes=(storage.off,), work="", unused_since=0.0)
             return
-        cib.apply_edit(self.host, lambda root: pool_disks.remove(root, disk.name))
+        self.live.edit(lambda root: pool_disks.remove(root, disk.name))
         del self.disks[disk.name]

@@ -11,6 +11,7 @@ from kvmha.actions.pools import absent_nodes
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS, KEPT, definition_path
 from kvmha.cluster.state import steady_clock
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, Host
 from kvmha.nodes.calls import Call, Nothing
 from kvmha.policy import pool_users
@@ -20,7 +21,6 @@ from kvmha.policy.pools import KEPT_S, PoolDisk
 from kvmha.storage.disks import find_disks, read_chain
 from kvmha.storage.exclusive_use import read_claims, with_aliases
 from kvmha.tools.domain.disks import Disk
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Document, guest_definitions, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 from kvmha.tools.qemu import qemu_img, qemu_process
@@ -36,7 +36,7 @@ FIND_USERS = Call("pool-users", Nothing, NodeUsers)
 
 @FIND_USERS.answered_by
 def _answer(host: Host, _request: Nothing) -> NodeUsers:
-    return find_users(host, cib.query_document(host))
+    return find_users(host, LiveCluster(host).document)
 
 
 def query_users(pools: ClusterPools, document: Document) -> DiskUsers:
@@ -49,12 +49,12 @@ def query_users(pools: ClusterPools, document: Document) -> DiskUsers:
             return find_users(host, document)
         return FIND_USERS.call(access, node, Nothing(), timeout=NODE_TIMEOUT_S)
 
-    nodes = sorted({access.here, *(node.name for node in pools.status.nodes if not node.is_guest)})
+    nodes = sorted({access.here, *(node.name for node in pools.live.status.nodes if not node.is_guest)})
     calls = [functools.partial(query, node) for node in nodes]
     answers = dict(zip(nodes, host.call_in_parallel(calls, what="kvmha", timeout=NODE_TIMEOUT_S + 5)))
     found = {node: answer for node, answer in answers.items() if isinstance(answer, NodeUsers)}
     silent = {node: f"{node} cannot be asked: {answer}" for node, answer in answers.items() if node not in found}
-    off = {node: silent.pop(node) for node in sorted(absent_nodes.list_off(pools.status) & silent.keys())}
+    off = {node: silent.pop(node) for node in sorted(absent_nodes.list_off(pools.live.status) & silent.keys())}
     return pool_users.combine(found, list(silent.values()), now=host.wall_clock()).replace(off=off)
 
 

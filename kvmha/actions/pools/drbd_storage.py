@@ -21,6 +21,7 @@ from kvmha.cluster.description import node_files, pool_resources, render
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.description.pool_resources import data_volume
 from kvmha.cluster.description.resource_ids import drbd_device_id
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
@@ -31,7 +32,6 @@ from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.drbd import commands, generation
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Element, is_true, pool_disks
 
 T = TypeVar("T")
@@ -114,7 +114,7 @@ class DrbdStorage(PoolStorage):
 
     @functools.cached_property
     def _is_in_maintenance(self) -> bool:
-        return is_true(cib.query_document(self.host).records.properties.get("maintenance-mode", "false"))
+        return is_true(LiveCluster(self.host).records.properties.get("maintenance-mode", "false"))
 
     def _find_absence(self, name: str) -> str:
         node = self.status.node(name)
@@ -186,7 +186,7 @@ class DrbdStorage(PoolStorage):
 
     def query_missing(self) -> dict[str, tuple[str, ...]]:
         """Return the online nodes that have lost replicas, each with the names of these disks; not banned ones."""
-        live = cib.query_document(self.host).records
+        live = LiveCluster(self.host).records
         disks = pool_disks.read(live).values()
         own = [disk for disk in disks if disk.pool == self.pool.name and disk.state in (MADE, READY)]
 
@@ -254,7 +254,7 @@ class DrbdStorage(PoolStorage):
         """Make the replicas, and have the cluster run them, so that a node can use the disk."""
         if node not in (*disk.nodes, *disk.diskless):
             raise UserError(about(disk.name, f"no replica on {node} (replicas: {', '.join(disk.nodes)})"))
-        document = cib.query_document(self.host)
+        document = LiveCluster(self.host).document
         ban = None
         banned = replica_bans.read(document.records, disk)
         is_configured = drbd_resources.is_configured(document.root, disk.name)
@@ -331,7 +331,7 @@ class DrbdStorage(PoolStorage):
 
     def _find_lone_node(self, disk: PoolDisk) -> str:
         """Return the node whose replica of a disk is without the other one, which is absent or banned; or nothing."""
-        away = {self.absent, *replica_bans.read(cib.query_document(self.host).records, disk)}
+        away = {self.absent, *replica_bans.read(LiveCluster(self.host).records, disk)}
         present = [node for node in (*disk.nodes, *disk.diskless) if node not in away]
         return present[0] if len(present) == 1 < len(disk.nodes) else ""
 
@@ -387,7 +387,7 @@ class DrbdStorage(PoolStorage):
                     "each of the pool's nodes (clone it to another pool)",
                 )
             )
-        if is_captured and (doubt := replica_doubts.find(cib.query_document(self.host).records).get(disk.name)):
+        if is_captured and (doubt := replica_doubts.find(LiveCluster(self.host).records).get(disk.name)):
             raise UserError(doubt)
         try:
             self._require_in_step(disk, must_be_equal=is_captured)
@@ -451,7 +451,7 @@ class DrbdStorage(PoolStorage):
     def delete(self, disk: PoolDisk) -> None:
         """Take a disk out of the cluster, and remove its files and volumes from all nodes but one that is off."""
         nodes = [node for node in (*disk.nodes, *disk.diskless) if node != self.off]
-        root = cib.query_document(self.host).root
+        root = LiveCluster(self.host).root
         # The cluster fences a node on which it cannot demote a device that is open.
         openers = self.on_each(nodes, lambda node: [f"{each} on {node.name}" for each in node.find_openers(disk)])
         users = [*drbd_resources.find_dependents(root, disk.name), *(each for found in openers for each in found)]

@@ -6,6 +6,7 @@ from kvmha.actions.admission import safety
 from kvmha.actions.pools import absent_nodes, drbd_resources, held_disks, replica_bans
 from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.cluster.description import primary_role
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, Host
 from kvmha.policy.peer_data import EQUAL, is_same_node
 from kvmha.policy.pools import TOO_SMALL, PoolDisk
@@ -13,7 +14,6 @@ from kvmha.policy.replica import CONNECTED, DISK_OLDER, Replica
 from kvmha.resources.drbd import peer_data_store
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, pool_disks
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
@@ -42,9 +42,9 @@ def declare_current(node: DrbdNode, disk: PoolDisk) -> None:
 
 def ban_smaller(host: Host, disk: PoolDisk, absent: str) -> None:
     """Keep the absent node from starting its replica, before the other one grows. Raises CommandError."""
-    cib.apply_edit(host, lambda root: replica_bans.write(root, disk, absent, TOO_SMALL))
+    LiveCluster(host).edit(lambda root: replica_bans.write(root, disk, absent, TOO_SMALL))
     safety.confirm_majority(host)
-    if absent in _list_running(safety.query_status(host), disk.name):
+    if absent in _list_running(LiveCluster(host).status, disk.name):
         raise CommandError((f"{disk.name}:",), f"{absent} has just started its replica (repeat the command)")
 
 
@@ -71,12 +71,12 @@ def list_parted(host: Host, live: Cib) -> dict[str, str]:
     return parted
 
 
-def outdate_peer(host: Host, live: Cib, status: ClusterStatus, name: str, peer: str) -> bool:
+def outdate_peer(live: LiveCluster, name: str, peer: str) -> bool:
     """Promote a replica for a moment if its peer is absent or banned, and tell whether it was. Raises as ``hold``."""
-    disk = pool_disks.read(live).get(name)
-    away = absent_nodes.list_absent(status).union(replica_bans.read(live, disk) if disk is not None else ())
+    disk = pool_disks.read(live.records).get(name)
+    away = absent_nodes.list_absent(live.status).union(replica_bans.read(live.records, disk) if disk else ())
     is_absent = any(is_same_node(peer, node) for node in away)
-    if not is_absent or safety.own_node(host, status) not in _list_running(status, name, is_managed=True):
+    if not is_absent or live.here not in _list_running(live.status, name, is_managed=True):
         return False
-    with held_disks.hold(host, [name]):
+    with held_disks.hold(live.host, [name]):
         return True

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Union
 
 from kvmha import alert
-from kvmha.actions.admission import safety
 from kvmha.actions.pools import prune, replica_bans, stored_samples
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.actions.pools.drbd_storage import DrbdStorage
@@ -47,7 +46,9 @@ REMEDIES = {
 
 def measure_pools(pools: ClusterPools) -> tuple[PoolSample, ...]:
     """Return a new sample of each pool with the repairs that are due, and keep it on this node."""
-    return tuple(replica_bans.with_problems(each, pools.live, pools.disks.values()) for each in _take_samples(pools))
+    return tuple(
+        replica_bans.with_problems(each, pools.live.records, pools.disks.values()) for each in _take_samples(pools)
+    )
 
 
 def _take_samples(pools: ClusterPools) -> tuple[PoolSample, ...]:
@@ -133,7 +134,7 @@ def _measure_node(pools: ClusterPools, storage: PoolStorage, name: str) -> Itera
         if not use.metadata_percent:
             raise CommandError((part.thin_pool,), "is not active, so LVM does not report how full it is")
         yield use
-        if name == next(each for each in storage.nodes if each in safety.list_online(storage.status, storage.nodes)):
+        if name == next(each for each in storage.nodes if each in pools.live.list_online(storage.nodes)):
             own = [disk for disk in pools.disks.values() if disk.pool == storage.pool.name]
             volumes = part.parts[name].volumes if own else {}
             used = {disk.name: volumes[data_volume(disk)].used for disk in own if data_volume(disk) in volumes}
@@ -184,7 +185,7 @@ def watch_pools(host: Host, warn: Callable[[str], None]) -> None:
         raise
     samples = _take_samples(pools)
     # Every node measures, and one tells.
-    if safety.list_online(pools.status)[:1] == (pools.access.here,):
+    if pools.live.list_online()[:1] == (pools.access.here,):
         alerted = tuple(_send_alert(host, sample) for sample in samples)
         if alerted != samples:
             stored_samples.write_latest(host, alerted)

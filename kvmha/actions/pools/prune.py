@@ -10,6 +10,7 @@ from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools import disk_users
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.state import steady_clock
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.policy import pool_users
@@ -60,10 +61,10 @@ class Prune:
 
     def _prune_all(self) -> None:
         pools = self._pools
-        safety.refuse_without_majority(pools.host, pools.status)
+        safety.refuse_without_majority(pools.live)
         if not pools.disks:
             return
-        found = disk_users.query_users(pools, cib.query_document(pools.host))
+        found = disk_users.query_users(pools, LiveCluster(pools.host).document)
         if self._only is not None and self._is_now and (users := found.users.get(self._only.name)):
             raise UserError(
                 about(self._only.name, f"in use by {', '.join(users)}"),
@@ -94,7 +95,7 @@ class Prune:
     def _prune(self, name: str, found: DiskUsers) -> None:
         """Change what is to be changed about a disk, on which no other command works."""
         pools = self._pools
-        document = cib.query_document(self._pools.host)
+        document = LiveCluster(self._pools.host).document
         disk = pool_disks.read(document.records).get(name)
         if disk is None:
             return
@@ -143,7 +144,7 @@ class Prune:
             self._pools.edit(root, disk, **changes)
 
         if not self._is_dry_run:
-            cib.apply_edit(self._pools.host, edit)
+            self._pools.live.edit(edit)
 
     def _report_unchanged(self, disk: PoolDisk, found: DiskUsers) -> None:
         verdict = pool_users.judge_disk(disk, found)
@@ -186,8 +187,8 @@ def keep_used_disks(pools: ClusterPools) -> None:
     """
     dated = [disk for disk in pools.disks.values() if disk.unused_since and disk.state != DELETING]
     steady_clock.note(pools.host)
-    if dated and pools.status.is_quorate:
-        users = disk_users.find_users(pools.host, cib.query_document(pools.host)).users
+    if dated and pools.live.status.is_quorate:
+        users = disk_users.find_users(pools.host, LiveCluster(pools.host).document).users
         for disk in dated:
             if users.get(disk.name):
                 pools.update(disk, unused_since=0.0)

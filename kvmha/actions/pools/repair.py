@@ -12,6 +12,7 @@ from kvmha.actions.pools.drbd_storage import DrbdStorage
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.pool_resources import data_volume
 from kvmha.cluster.description.resource_ids import drbd_clone_id
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
@@ -24,7 +25,7 @@ from kvmha.policy.replica import DISKLESS
 from kvmha.record import Record
 from kvmha.remedy import about, advise, join, with_remedy
 from kvmha.tools.block.lvm import Volume
-from kvmha.tools.pacemaker import cib, crm_resource
+from kvmha.tools.pacemaker import crm_resource
 from kvmha.tools.pacemaker.cib import Element
 
 MOST_PERCENT = 95
@@ -108,10 +109,10 @@ def _noting(errors: list[str] | None) -> Iterator[None]:
 def _list_leftovers(pools: ClusterPools, node: str) -> list[PoolDisk]:
     """Return the disks that were deleted without a node, if nothing there names them either."""
     own = [disk for disk in pools.disks.values() if disk.is_left_over and disk.nodes == (node,)]
-    seen = pools.status.node(node)
+    seen = pools.live.status.node(node)
     if not own or seen is None or not seen.is_online:
         return []
-    found = disk_users.query_users(pools, cib.query_document(pools.host))
+    found = disk_users.query_users(pools, LiveCluster(pools.host).document)
     return [disk for disk in own if pool_users.judge_disk(disk, found) == pool_users.DELETE]
 
 
@@ -172,7 +173,7 @@ class _PoolRepair:
     # -------------------------------------------------------------------- plan
 
     def _read_ban(self, disk: PoolDisk) -> str:
-        return replica_bans.read(self._pools.live, disk).get(self._node, "")
+        return replica_bans.read(self._pools.live.records, disk).get(self._node, "")
 
     def _needs_data(self, disk: PoolDisk) -> bool:
         return self._node in disk.nodes and (self._bans[disk.name] == MISSING or not self._part.has_metadata(disk))
@@ -231,7 +232,7 @@ class _PoolRepair:
 
     def _read_priorities(self) -> dict[str, float]:
         """Return the priority of the guest of each disk that has one."""
-        live = self._pools.live
+        live = self._pools.live.records
         priorities = {}
         for name, disks in primary_role.list_ties(live).items():
             guest = live.resource(name)
@@ -254,7 +255,7 @@ class _PoolRepair:
                 replica_bans.write(root, self._disks[name], self._node, MISSING)
 
         if later:
-            cib.apply_edit(pools.host, ban)
+            pools.live.edit(ban)
         for name in self.list_names(MAKE):
             disk = self._disks[name]
             self._verdicts[name] = WAIT
@@ -281,7 +282,7 @@ class _PoolRepair:
         rendered = self._storage.render_resource(disk)
         self._storage.on_each([self._node], lambda _part: self._make_volumes(disk, size, rendered))
         if ban:
-            cib.apply_edit(pools.host, lambda root: replica_bans.remove(root, disk, self._node))
+            pools.live.edit(lambda root: replica_bans.remove(root, disk, self._node))
 
     def _make_volumes(self, disk: PoolDisk, size: int, rendered: str) -> None:
         part = self._part
@@ -321,7 +322,7 @@ class _PoolRepair:
             replica = part.query_replica(disk)
             if replica is None:
                 # Its probe may have answered "not installed", which no cleanup forgets.
-                if clone := pools.live.resource(drbd_clone_id(disk.name)):
+                if clone := pools.live.records.resource(drbd_clone_id(disk.name)):
                     crm_resource.refresh(pools.host, clone.id, node=node, timeout=drbd_resources.TIMEOUT_S)
             elif node in disk.nodes and replica.volumes[0].disk == DISKLESS and disk.name not in unmade:
                 part.bring_up(disk)

@@ -26,6 +26,7 @@ from kvmha.actions.status.guest_agents import GuestAgents
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import cluster_source, constraint_trial, node_report, redundancy_reports
 from kvmha.cluster.state.cluster_source import ClusterFiles, Source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.node_domains import NodeDomains
 from kvmha.cluster.state.node_report import NodeReport
 from kvmha.cluster.whatif import simulation
@@ -420,7 +421,7 @@ def _judge_drbd_roles(host: Host, snapshot: ClusterSnapshot, status: ClusterStat
         # A start, a stop or a migration may have begun since the cluster was read.
         return (
             points
-            if points and crm_mon.query_again(host, timeout=node_report.TIMEOUT_S).resources == status.resources
+            if points and LiveCluster(host, timeout=node_report.TIMEOUT_S).status.resources == status.resources
             else ()
         )
     except CommandError:

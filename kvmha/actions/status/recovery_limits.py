@@ -6,6 +6,7 @@ from kvmha import alert, dates
 from kvmha.alert import Alert
 from kvmha.cluster.downtime import outage_history
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes.calls import Nothing
@@ -16,7 +17,6 @@ from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.recovery_objectives import LastVerdict, MeasuredRecovery, RecoveryObjective
 from kvmha.store.decoding import from_plain
 from kvmha.store.files import PREDICTIONS
-from kvmha.tools.pacemaker import cib
 
 ALERT_TIMEOUT_S = 30.0
 
@@ -62,7 +62,7 @@ def _decode_predictions(saved: dict[str, list[object]]) -> dict[str, LastVerdict
 def _describe_last_change(host: Host) -> str:
     """Return who wrote the cluster's configuration last, as Pacemaker notes it; empty if that is not known."""
     try:
-        root = cib.query_document(host).root
+        root = LiveCluster(host).root
     except (CommandError, UserError):
         return ""
     by = " with ".join(filter(None, (root.get("update-user"), root.get("update-client"))))

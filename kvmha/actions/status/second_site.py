@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from kvmha.actions.command_frame import unfinished
 from kvmha.cluster.description import site_yaml
 from kvmha.cluster.state import cluster_source, site_state
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.policy import site_status
@@ -15,7 +16,7 @@ from kvmha.policy.site import SiteSettings
 from kvmha.policy.site_status import SiteStatus
 from kvmha.policy.site_switch import Watch
 from kvmha.store.files import SITE_YAML
-from kvmha.tools.pacemaker import absences, cib, crm_mon
+from kvmha.tools.pacemaker import absences, cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, site_records
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
@@ -27,12 +28,12 @@ def gather_site(host: Host) -> SiteStatus:
     if SITE_YAML.exists(host):
         return read_machine(host)
     try:
-        document = cib.query_document(host, timeout=cluster_source.QUERY_TIMEOUT_S)
+        document = LiveCluster(host).document
         described, problems = cluster_source.read_applied_description(document.records)
         described = described or cluster_source.read_node_description(host, document.root)[0]
         if described is None or described.site is None:
             raise UserError(problems[0] if described is None and problems else NOT_SET_UP)
-        seen = crm_mon.query(host, timeout=cluster_source.QUERY_TIMEOUT_S) if described.site.standby else None
+        seen = LiveCluster(host).find_status() if described.site.standby else None
     except CommandError as error:
         raise no_answer_error(error, f"run it on a node; a single machine needs {SITE_YAML.path}") from None
     resources = seen.resources if seen else ()

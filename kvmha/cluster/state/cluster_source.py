@@ -14,6 +14,7 @@ from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import start_times
 from kvmha.cluster.state.cluster import FactsCache, gather_definitions, gather_snapshot, read_facts
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.update_record import find_updated_node
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, Host
@@ -153,7 +154,7 @@ def _read_cluster(
         return crm_simulate.with_oldest_features(saved.cib), conf or saved.conf, None
     text, status = run_parallel(
         lambda: _query_live_cib(host, remedy),
-        lambda: crm_mon.parse(crm_mon_xml) if crm_mon_xml else crm_mon.query(host, timeout=QUERY_TIMEOUT_S),
+        lambda: crm_mon.parse(crm_mon_xml) if crm_mon_xml else LiveCluster(host).find_status(),
     )
     if conf is None and host.exists(corosync_conf.PATH):
         conf = host.read(corosync_conf.PATH)
@@ -330,7 +331,7 @@ def _bandwidth(wanted: ClusterDescription | None) -> float | None:
 
 def _query_live_cib(host: Host, remedy: str) -> str:
     try:
-        return cib_reader.query(host)
+        return LiveCluster(host).text
     except CommandError as error:
         raise no_cluster_error(host, error, remedy) from None
 

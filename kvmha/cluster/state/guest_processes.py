@@ -12,15 +12,12 @@ from kvmha.record import Record
 from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.libvirt import migration_uri
-from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.cib import Cib
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.qemu import qemu_process
 
 ANSWER_TIMEOUT_S = 5.0
 """Seconds that another node's libvirt may take."""
-
-STATUS_TIMEOUT_S = 30.0
 
 
 class Run(Record):
@@ -118,11 +115,6 @@ def never_probed(live: Cib, resource: str, nodes: Iterable[str]) -> set[str]:
     never = {location.node for location in locations if location.discovery == "never"}
     only = {location.node for location in locations if location.discovery == "exclusive"}
     return never | (set(nodes) - only if only else set())
-
-
-def query_status(host: Host) -> ClusterStatus:
-    """Return the cluster's status. Raises CommandError if no cluster answers."""
-    return crm_mon.query_again(host, timeout=STATUS_TIMEOUT_S)
 
 
 def gather_runs(

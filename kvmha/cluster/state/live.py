@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import TypeVar
 
 from kvmha.errors import UserError
@@ -126,6 +126,14 @@ class LiveCluster:
         """The way to run commands on the nodes."""
         return NodeAccess(self.host, self.here)
 
+    def list_online(self, allowed: Collection[str] = ()) -> tuple[str, ...]:
+        """Return the online nodes among those that a guest may run on, by default all members."""
+        return tuple(
+            node.name
+            for node in self.status.nodes
+            if node.is_online and (node.name in allowed if allowed else node.kind in ("", "member"))
+        )
+
     def is_quiet(self) -> bool:
         """Tell whether nothing migrates, or is about to."""
         return quiet_edit.is_quiet(self.host, self.document)
@@ -156,6 +164,11 @@ class LiveCluster:
             if result := condition(self.refresh()):
                 return result
         return None
+
+    def wait_until_joined(self) -> LiveCluster:
+        """Wait until this node has the same CIB as the other members, and take that."""
+        self.refresh()._text = cib.query_joined(self.host, timeout=self._timeout)
+        return self
 
     def wait_until_idle(self, *, timeout: float) -> LiveCluster:
         """Wait until the cluster has nothing more to do, for two seconds at least, and refresh."""

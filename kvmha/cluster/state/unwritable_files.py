@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from xml.etree import ElementTree
 
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, Host
 from kvmha.tools.linux import unwritable_folders
 from kvmha.tools.pacemaker import attrd_updater
@@ -42,7 +43,7 @@ def query(host: Host) -> list[tuple[str, str, str]]:
 
 def _is_saved_cib_outdated(host: Host) -> bool:
     """Tell whether Pacemaker has stopped saving, as it does after one failure (cib_diskwrite_complete)."""
-    live = host.run("cibadmin", "--query", timeout=TIMEOUT_S).out
+    live = LiveCluster(host, timeout=TIMEOUT_S).text
     for _ in host.poll(SAVE_S, 0.5):
         try:
             if not _is_older(ElementTree.fromstring(host.read(CIB_FILE)), ElementTree.fromstring(live)):

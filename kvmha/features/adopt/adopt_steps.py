@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator, Mapping
 
 from kvmha.cluster.state import guest_processes
 from kvmha.cluster.state.guest_processes import ResourceState, Run
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.resources import read_score_scale
 from kvmha.features.adopt import adopt_plan
 from kvmha.features.adopt.adopt_plan import AdoptPlan
@@ -106,6 +107,7 @@ class Adoption:
     ) -> None:
         self._predict_stranded = predict_stranded
         self._host = host
+        self._live = LiveCluster(host)
         self._plan = plan
         self._report_progress = progress
         self._names = tuple(swap.resource for swap in plan.swaps)
@@ -115,16 +117,16 @@ class Adoption:
     def run(self) -> tuple[Proof, ...]:
         """Adopt the resources and return the proofs. Raises AdoptError, and CommandError without an answer."""
         self._report_progress("wait until the cluster is idle")
-        crm_resource.wait_idle(self._host, timeout=IDLE_TIMEOUT_S)
+        self._live.wait_until_idle(timeout=IDLE_TIMEOUT_S)
         self._record_initial_state()
         old_bans = self._query_old_bans()
         self._save_originals()
         self._report_progress(f"put {', '.join(self._names)} into maintenance, and nothing else")
-        cib.apply_edit(self._host, lambda root: adopt_plan.start_maintenance(root, self._plan))
-        crm_resource.wait_idle(self._host, timeout=IDLE_TIMEOUT_S)
+        self._live.edit(lambda root: adopt_plan.start_maintenance(root, self._plan))
+        self._live.wait_until_idle(timeout=IDLE_TIMEOUT_S)
         try:
             self._report_progress("replace the agents")
-            cib.apply_edit(self._host, lambda root: adopt_plan.replace_agents(root, self._plan))
+            self._live.edit(lambda root: adopt_plan.replace_agents(root, self._plan))
             self._probe_again({swap.resource: swap.new_agent for swap in self._plan.swaps})
             self._require_no_change()
             self._require_no_new_ban(old_bans)
@@ -137,7 +139,7 @@ class Adoption:
 
     def _record_initial_state(self) -> None:
         """Record where everything runs. Raises AdoptError for what is not healthy."""
-        status = guest_processes.query_status(self._host)
+        status = self._live.refresh().status
         if not status.is_quorate:
             raise AdoptError("no quorum: the cluster accepts no change (nothing was changed)")
         unclean = [node.name for node in status.nodes if node.is_unclean]
@@ -159,7 +161,7 @@ class Adoption:
         replicas = [
             swap for swap in self._plan.swaps if swap.is_replica and self._plan.direction == adopt_plan.TO_KVMHA
         ]
-        attributes = node_status.transient_attributes(cib.query_document(self._host).root) if replicas else {}
+        attributes = node_status.transient_attributes(self._live.refresh().root) if replicas else {}
         for swap in replicas:
             best = read_score_scale(swap.new_params).best
             nodes = sorted({node for node, _role in self._states[swap.resource].nodes})
@@ -191,14 +193,12 @@ class Adoption:
         for name in self._names:
             self._report_progress(f"{name}: probe with {agents[name]} on every node")
             crm_resource.refresh(self._host, name, timeout=REFRESH_TIMEOUT_S)
-        online = {
-            node.name for node in guest_processes.query_status(self._host).nodes if node.is_online and not node.is_guest
-        }
-        live = cib.parse(cib.query(self._host))
+        online = {node.name for node in self._live.refresh().status.nodes if node.is_online and not node.is_guest}
+        live = self._live.records
         never_probed = {name: guest_processes.never_probed(live, name, online) for name in self._names}
         missing = {(node, name) for name in self._names for node in online - never_probed[name]}
         for _ in self._host.poll(PROBE_TIMEOUT_S, 0.3):
-            executed = node_status.operation_results(cib.query_document(self._host).root)
+            executed = node_status.operation_results(self._live.refresh().root)
             by_node_and_resource = {
                 (result.node, result.resource.partition(":")[0]): result
                 for result in executed
@@ -214,12 +214,12 @@ class Adoption:
         else:
             unprobed = ", ".join(f"{name} on {node}" for node, name in sorted(missing))
             raise AdoptError(f"not probed within {PROBE_TIMEOUT_S:.0f} s: {unprobed}")
-        crm_resource.wait_idle(self._host, timeout=IDLE_TIMEOUT_S)
+        self._live.wait_until_idle(timeout=IDLE_TIMEOUT_S)
 
     def _require_no_change(self) -> None:
         """Raise AdoptError unless everything is where it was, and the scheduler would leave it there."""
         self._gather_proofs()
-        root = cib.parse_tree(cib.query(self._host))
+        root = self._live.refresh().document.copy_tree()
         adopt_plan.end_maintenance(root, self._plan)
         planned = [
             change
@@ -240,7 +240,8 @@ class Adoption:
 
     def _query_old_bans(self) -> set[tuple[str, str]]:
         """Return resource and node of each ban that no adoption has caused, not an interrupted one either."""
-        return {(name, node) for name, node in _find_bans(cib.query(self._host)) if name not in self._list_replaced()}
+        bans = _find_bans(self._live.refresh().text)
+        return {(name, node) for name, node in bans if name not in self._list_replaced()}
 
     def _list_replaced(self) -> list[str]:
         """Return the resources that have got kvmha's agent from an interrupted run."""
@@ -249,11 +250,11 @@ class Adoption:
 
     def _require_no_new_ban(self, old_bans: set[tuple[str, str]]) -> None:
         """Raise AdoptError if a probe has taken a node from a resource. Pacemaker shows that as no failure."""
-        text = cib.query(self._host)
+        text = self._live.refresh().text
         bans = {key: why for key, why in _find_bans(text).items() if key[0] in self._names and key not in old_bans}
         if not bans:
             return
-        places = StartPlaces(text, guest_processes.query_status(self._host))
+        places = StartPlaces(text, self._live.status)
         errors = [
             f"{name}: banned from {node} by its probe: {why}"
             for (name, node), why in bans.items()
@@ -265,14 +266,14 @@ class Adoption:
 
     def _end_maintenance(self) -> None:
         self._report_progress("end the maintenance")
-        cib.apply_edit(self._host, lambda root: adopt_plan.end_maintenance(root, self._plan))
-        crm_resource.wait_idle(self._host, timeout=IDLE_TIMEOUT_S)
+        self._live.edit(lambda root: adopt_plan.end_maintenance(root, self._plan))
+        self._live.wait_until_idle(timeout=IDLE_TIMEOUT_S)
 
     def _revert(self, error: Exception) -> None:
         """Restore the old agents, and raise AdoptError with the state of things."""
         self._report_progress(f"{error}; restore the old agents")
         try:
-            cib.apply_edit(self._host, lambda root: adopt_plan.restore_agents(root, self._plan))
+            self._live.edit(lambda root: adopt_plan.restore_agents(root, self._plan))
             self._probe_again(
                 {swap.resource: swap.new_agent if swap.is_done else swap.old_agent for swap in self._plan.swaps}
             )
@@ -295,7 +296,7 @@ class Adoption:
 
         Maintenance would keep them down.
         """
-        status = guest_processes.query_status(self._host)
+        status = self._live.refresh().status
         off = {node.name for node in status.nodes if not node.is_online and not node.is_unclean}
         lost = {name: off & {node for node, _role in state.nodes} for name, state in self._states.items()}
         hit = [name for name, nodes in lost.items() if nodes]
@@ -308,7 +309,7 @@ class Adoption:
 
     def _gather_proofs(self, *, may_start: bool = False) -> tuple[Proof, ...]:
         """Return a proof for each resource. Raises AdoptError if one is elsewhere; ``may_start`` allows new starts."""
-        states = guest_processes.resource_states(guest_processes.query_status(self._host), self._names)
+        states = guest_processes.resource_states(self._live.refresh().status, self._names)
         runs = {(run.guest, run.node): run for run in self._gather_runs()}
         proofs = tuple(
             Proof(
@@ -341,7 +342,7 @@ class Adoption:
         """Add the nodes where Pacemaker has no list of reloadable parameters (seen after probes with 3.0)."""
         if not proof.agent.startswith("ocf:kvmha:"):
             return proof
-        results = node_status.operation_results(cib.query_document(self._host).root)
+        results = node_status.operation_results(self._live.refresh().root)
         reloadable = {
             result.node
             for result in results

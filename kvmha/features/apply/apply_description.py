@@ -23,6 +23,7 @@ from kvmha.cluster import check, facts
 from kvmha.cluster.description import cluster_yaml, pool_resources
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import stopped_resources
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import ObjectionsError, UserError
 from kvmha.features.apply import apply_plan, apply_steps, drbd_ties, host_files, lost_guests
 from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
@@ -269,9 +270,9 @@ def _find_node_objections(
         return
     allowed = {guest.name: guest.nodes for guest in wanted.description.guests}
     if plan.is_there:
-        status = safety.query_status(host)
-        here = safety.own_node(host, status)
-        online = safety.list_online(status)
+        live = LiveCluster(host)
+        online = live.list_online()
+        here = live.here
     else:
         online = tuple(node.name for node in wanted.description.nodes)
         here = own_name(host, online)

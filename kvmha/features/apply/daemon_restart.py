@@ -10,13 +10,14 @@ from collections.abc import Iterator, Sequence
 
 from kvmha.actions.guest_config import restart_maintenance
 from kvmha.cluster.description.configuration.settings import sbd_delay_start_s
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.apply import new_cluster, quorum_device
 from kvmha.features.apply.apply_steps import IDLE_TIMEOUT_S, ApplyError
 from kvmha.features.apply.host_preparation import HostPreparation
 from kvmha.host import CommandError
 from kvmha.remedy import advise, join, with_remedy
-from kvmha.tools.pacemaker import cib, crm_mon, crm_resource
+from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.systemd import systemctl
 
 RESTART = """\
@@ -116,7 +117,7 @@ def _restart_node(hosts: HostPreparation, node: str) -> None:
         units += f" {quorum_device.UNIT}"
         # The nodes that stay need its vote.
         quorum_device.wait_for_vote(hosts)
-    if not restart_maintenance.is_on(cib.query_document(shell.host, timeout=shell.timeout_s).records):
+    if not restart_maintenance.is_on(LiveCluster(shell.host, timeout=shell.timeout_s).records):
         raise ApplyError("somebody has ended the maintenance mode (run this again)")
     hosts.announce(_describe(hosts, node))
     script = (RESTART_WITH_SBD if description.sbd else RESTART).format(units=units)
@@ -161,4 +162,4 @@ def _end_maintenance(hosts: HostPreparation, mark: str) -> str:
 
 
 def _wait_until_idle(hosts: HostPreparation) -> None:
-    crm_resource.wait_idle(hosts.shell.host, timeout=IDLE_TIMEOUT_S * hosts.description.timing.patience)
+    LiveCluster(hosts.shell.host).wait_until_idle(timeout=IDLE_TIMEOUT_S * hosts.description.timing.patience)

@@ -18,6 +18,7 @@ from kvmha.cluster.description.fields import CLUSTER, ClusterDescription
 from kvmha.cluster.description.resource_ids import drbd_device_id
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state.cluster_source import read_text_file
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, cannot_write
 from kvmha.features.apply import apply_description, apply_plan, apply_steps
 from kvmha.features.apply.apply_plan import ApplyPlan
@@ -63,7 +64,7 @@ class FirstDescription(Record):
 
 def describe_cluster(host: Host) -> FirstDescription:
     """Return the description of this node's cluster. Raises UserError, CommandError."""
-    saved = cib.query(host)
+    saved = LiveCluster(host).text
     live = cib.parse(saved)
     facts = facts_from_files(conf=read_text_file(host, corosync_conf.PATH), cib=saved)
     assert facts.ring is not None

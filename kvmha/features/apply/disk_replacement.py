@@ -96,7 +96,7 @@ class _Group:
         self.storages = storages
         self.shell = RootShell(pools.host, storages[0].described)
         self._report = pools.report
-        self._status = pools.status
+        self._status = pools.live.status
         self._node = node
         self._device = device
         self._parts = storages[0].parts
@@ -106,7 +106,7 @@ class _Group:
         own = (disk for disk in pools.disks.values() if disk.place in self._thin_pools and node in disk.nodes)
         self._all_disks = list(own)
         self.disks = [disk for disk in self._all_disks if disk.state in (MADE, READY)]
-        online = {each.name for each in pools.status.nodes if each.is_online}
+        online = {each.name for each in pools.live.status.nodes if each.is_online}
         self._others = sorted({other for storage in storages for other in storage.nodes} & online - {node})
         self.survey = dead_groups.survey_group(self.shell, node, self._thin_pools, device)
         self._is_listed = self.name in thin_pools.query_groups(self._part.host)

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config import restart_maintenance
 from kvmha.cluster.facts.records import GUEST_AGENTS
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.apply import daemon_restart, quorum_device
 from kvmha.features.apply.apply_plan import WantedCluster
 from kvmha.features.apply.host_preparation import HostPreparation, refuse
@@ -18,7 +19,6 @@ from kvmha.nodes import lock
 from kvmha.policy.claims import DRAIN
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.files import DRILL_LOCK
-from kvmha.tools.pacemaker import cib, crm_mon
 
 
 class NewServices:
@@ -27,7 +27,7 @@ class NewServices:
     def __init__(self, hosts: HostPreparation, wanted: WantedCluster) -> None:
         self._hosts = hosts
         self._wanted = wanted
-        self._live = cib.query_document(hosts.shell.host, timeout=wanted.query_timeout_s).records
+        self._live = LiveCluster(hosts.shell.host, timeout=wanted.query_timeout_s).records
         self._adds_device = quorum_device.is_missing(hosts)
         self._restarted = daemon_restart.list_due(hosts)
         self._needs_maintenance = bool(self._restarted or restart_maintenance.read_mark(self._live))
@@ -46,7 +46,7 @@ class NewServices:
 
     def _find_errors(self) -> Iterator[str]:
         shell = self._hosts.shell
-        status = crm_mon.query_again(shell.host, timeout=self._wanted.query_timeout_s)
+        status = LiveCluster(shell.host, timeout=self._wanted.query_timeout_s).status
         for name in shell.names:
             node = status.node(name)
             if restart_maintenance.is_restarting(shell.access, name):

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.actions.pools.repair import repair_node
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.features.apply import (
     apply_description,
@@ -33,7 +34,7 @@ from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.files import JOINING
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.drbd import shared_secret
-from kvmha.tools.pacemaker import cib, crm_mon
+from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 
 ADD = "add"
@@ -90,19 +91,18 @@ def _plan_join(host: Host, verb: str, node: str, path: str, options: ApplyOption
         raise UserError(about(node, "is this host (run this on a member of the cluster)"))
     apply_plan.refuse_foreign(host, wanted)
     apply_description.refuse_check_errors(wanted, options)
-    status = crm_mon.require(host, timeout=wanted.query_timeout_s, remedy="run this on a member of the cluster")
-    return NodeJoin(HostPreparation(host, wanted.description, options), wanted, status, verb, node)
+    live = LiveCluster(host, timeout=wanted.query_timeout_s)
+    live.require_status("run this on a member of the cluster")
+    return NodeJoin(HostPreparation(host, wanted.description, options), wanted, live, verb, node)
 
 
 class NodeJoin:
     """One host's way into the cluster."""
 
-    def __init__(
-        self, hosts: HostPreparation, wanted: WantedCluster, status: crm_mon.ClusterStatus, verb: str, node: str
-    ) -> None:
+    def __init__(self, hosts: HostPreparation, wanted: WantedCluster, live: LiveCluster, verb: str, node: str) -> None:
         self._hosts = hosts
         self._wanted = wanted
-        self._status = status
+        self._live = live
         self._verb = verb
         self._node = node
         self._host = hosts.shell.host
@@ -122,7 +122,7 @@ class NodeJoin:
             refuse(self._cluster_errors(path))
             certificate_plan = hosts.check(certificates)
             plan = cluster_setup.admit(self._host, self._wanted, hosts.options)
-            live = cib.query_document(self._host, timeout=self._wanted.query_timeout_s).records
+            live = self._live.refresh_cib().records
             for warning in node_processor.find_warnings(self._shell, self._wanted.description, live, node):
                 hosts.options.warn(warning)
             hosts.remove_placeholders()
@@ -132,7 +132,7 @@ class NodeJoin:
             hosts.install_files(certificate_plan)
             if not self._is_online(node):
                 # Where corosync runs already, Pacemaker may be about to start resources.
-                if not any(each.name == node and each.is_pending for each in self._status.nodes):
+                if not any(each.name == node and each.is_pending for each in self._live.status.nodes):
                     self._prepare()
                 self._start()
             if hosts.options.is_dry_run:
@@ -147,7 +147,7 @@ class NodeJoin:
                 )
             else:
                 self._shell.run(node, f"rm -f {JOINING.path}")
-        if any(each.name == node and each.is_standby and not each.is_pending for each in self._status.nodes):
+        if any(each.name == node and each.is_standby and not each.is_pending for each in self._live.status.nodes):
             hosts.options.warn(
                 with_remedy(f"{node}: in standby, as the old host was", "run " + advise(f"kvmha undrain {node}"))
             )
@@ -162,7 +162,7 @@ class NodeJoin:
         """Return the offline nodes if something is left to do: corosync's times are changed on all nodes or none."""
         if result.applied is None or not result.applied.manual_steps:
             return []
-        status = crm_mon.query_again(self._host, timeout=self._wanted.query_timeout_s)
+        status = LiveCluster(self._host, timeout=self._wanted.query_timeout_s).status
         return [node.name for node in status.nodes if node.name in self._others and not node.is_online]
 
     def _is_waiting_for_all(self) -> bool:
@@ -172,7 +172,7 @@ class NodeJoin:
 
     def _is_online(self, name: str) -> bool:
         """Tell whether a node's Pacemaker has joined; with corosync alone it is online, and pending."""
-        return any(node.name == name and node.is_online and not node.is_pending for node in self._status.nodes)
+        return any(node.name == name and node.is_online and not node.is_pending for node in self._live.status.nodes)
 
     # ------------------------------------------------------------------ checks
 
@@ -182,7 +182,7 @@ class NodeJoin:
         survey = self._survey
         listed = corosync_nodes.find_nodes(self._conf)
         is_continued = survey.joins == self._mark
-        seen = self._status.node(self._node)
+        seen = self._live.status.node(self._node)
         if survey.joins and not is_continued:
             yield f"{node}: kvmha node {survey.joins.partition(' ')[2]} was interrupted (run that again)"
         elif self._verb == REPLACE and node not in listed:
@@ -225,7 +225,7 @@ class NodeJoin:
         node = self._node
         listed = corosync_nodes.find_nodes(self._conf)
         described = corosync_nodes.find_nodes(self._wanted.corosync)
-        if not self._status.is_quorate:
+        if not self._live.status.is_quorate:
             yield with_remedy(
                 "no quorum",
                 advise("kvmha quorum", "says why"),
@@ -282,9 +282,9 @@ class NodeJoin:
                 overrides_check=options.overrides_check,
             )
             run.prepare_node(node)
-        live = cib.query_document(self._host, timeout=self._wanted.query_timeout_s).records
+        live = self._live.refresh_cib().records
         if self._wanted.description.pools and hosts.announce(f"prepare the pools on {node}"):
-            pools = ClusterPools(self._host, live, self._wanted.description, self._status, options.progress)
+            pools = ClusterPools(self._live, self._wanted.description, options.progress)
             try:
                 for problem in repair_node(pools, node).problems:
                     options.warn(problem)

@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Iterator
 
 from kvmha.actions.backup_store.cluster_records import CLUSTER_TIMEOUT_S
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.backup import backup_job
 from kvmha.host import CommandError, Host
@@ -74,7 +75,7 @@ def list_marks(host: Host, root: cib.Element) -> list[str]:
 
 def _remove_old_marks(host: Host) -> None:
     """End the backups whose processes died, and remove their marks; those stay if libvirt does not answer."""
-    marks = list_marks(host, cib.query_document(host, timeout=CLUSTER_TIMEOUT_S).root)
+    marks = list_marks(host, LiveCluster(host, timeout=CLUSTER_TIMEOUT_S).root)
     try:
         if marks:
             backup_job.end_dead_jobs(host)

@@ -20,6 +20,7 @@ from kvmha.actions.guest_data.snapshot_create import SnapshotMaker
 from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
 from kvmha.actions.pools import held_disks, replica_doubts
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.backup.backup_job import definition_files
 from kvmha.host import CommandError, Host
@@ -39,7 +40,6 @@ from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.backup import GuestBackup
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.systemd import background
 
 CHECKPOINT = "thin-"
@@ -159,7 +159,7 @@ def _prepare_snapshot(
     if not all(parse_hard_disks(definition)[disk.target].image.is_plain for disk in disks):
         # The other node would read the volume, below encryption and slices.
         return None
-    if replica_doubts.find(cib.query_document(host).records).keys() & {disk.resource for disk in disks}:
+    if replica_doubts.find(LiveCluster(host).records).keys() & {disk.resource for disk in disks}:
         # The other node's replica may not have what the guest reads.
         return None
     thin_replicas.find_volumes(host, disks)

@@ -6,13 +6,14 @@ import functools
 from collections.abc import Sequence
 from typing import Literal
 
-from kvmha.actions.admission import definition, libvirt_access, node_objections, safety
+from kvmha.actions.admission import definition, libvirt_access, node_objections
 from kvmha.actions.command_frame.frame import Operation, UnfinishedError
 from kvmha.actions.guest_config import change, libvirt_domains
 from kvmha.actions.guest_config.addition import Addition, add_planned
 from kvmha.actions.guest_config.change import GuestChange
-from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
 from kvmha.cluster.state import stopped_resources
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.adopt.adopt_parameters import KVMHA_AGENTS as SHELL_AGENTS
 from kvmha.features.adopt.adopt_steps import AdoptError, Proof
@@ -53,7 +54,7 @@ def add_guest(
     host: Host, source: str, fields: Sequence[str], options: ChangeOptions, *, is_stopped: bool = False
 ) -> AddOutcome:
     """Add the guest of a file, a domain or a resource. Raises UserError, CommandError."""
-    live = query_cluster(host)
+    live = LiveCluster(host).require().document
     is_file = "/" in source or source.endswith(".xml") or host.exists(source)
     text = definition.read_file(host, source) if is_file else ""
     name = source
@@ -62,19 +63,20 @@ def add_guest(
             live.records, definition.parse(text, source).name if is_file else source, fields
         )
     with claim_guests(host, options, name, kind=CONTROL, details=source) as (operation, store):
-        resource = _find_resource(store.live, source)
+        resource = _find_resource(store.live.document, source)
         move = None
         if is_stopped and resource is not None:
-            _refuse_wanted(store.live, resource)
+            _refuse_wanted(store.live.document, resource)
         if resource is not None and takeover.is_needed(resource):
-            taken = takeover.plan_takeover(host, store.live.root, resource, store.status, options.author)
+            taken = takeover.plan_takeover(store.live, resource, options.author)
             move = _take_over(operation, store, resource, taken)
             if not fields:
                 return AddOutcome(move=move)
-            store.read(takeover.predict_takeover(store.live, taken) if operation.is_dry_run else None)
-        xml, domain = (text, None) if is_file else _read_domain(source, host, store.live, resource)
+            predicted = takeover.predict_takeover(store.live.document, taken) if operation.is_dry_run else None
+            store.read(LiveCluster(host, predicted).require())
+        xml, domain = (text, None) if is_file else _read_domain(source, host, store.live.document, resource)
         planned = change.plan_addition(
-            host, store.live, store.described, xml, fields, source=source, author=options.author
+            host, store.live.document, store.described, xml, fields, source=source, author=options.author
         )
         if domain is None and planned.definition.name in libvirt_autostart.autostarted_guests(host):
             raise UserError(definition.autostart_error(planned.definition.name, own_name(host)))
@@ -108,7 +110,7 @@ def _refuse_running(store: GuestStore, planned: GuestChange) -> None:
     resource = store.live.records.resource(planned.name)
     new = planned.definition
     if resource is not None:
-        _refuse_wanted(store.live, resource)
+        _refuse_wanted(store.live.document, resource)
     elif nodes := store.list_running(planned):
         remedy = advise(f"kvmha guest stop {planned.name}", condition="leave --stopped out, then run")
         raise UserError(f"--stopped: {new.name} runs on {' and on '.join(nodes)}", remedy)
@@ -117,10 +119,10 @@ def _refuse_running(store: GuestStore, planned: GuestChange) -> None:
 def _take_over(operation: Operation, store: GuestStore, resource: Resource, planned: Takeover) -> Move:
     """Have the cluster keep the definition of a guest that it runs already."""
     host = store.host
-    online = safety.list_online(store.status)
+    online = store.live.list_online()
     if not resource.params.get("definition") and planned.stored is not None:
         new = definition.parse(planned.stored.xml, resource.id)
-        here = safety.own_node(host, store.status)
+        here = store.live.here
         node_objections.refuse_mistake(host, resource.id, new, here)
         store.refuse(takeover.find_snapshots(host, resource, planned.domain, online))
         store.report_limits(resource.id, new.xml)
@@ -138,7 +140,7 @@ def _take_over(operation: Operation, store: GuestStore, resource: Resource, plan
 def return_definition(host: Host, name: str, path: str, options: ChangeOptions) -> Move:
     """Have a guest start from a file on every node again. Raises UserError, CommandError."""
     with claim_guests(host, options, name, kind=CONTROL, details=f"--config {path}") as (operation, store):
-        resource = _find_resource(store.live, name)
+        resource = _find_resource(store.live.document, name)
         if resource is None or (
             resource.params.get("definition") != "cluster" and resource.params.get("config") != path
         ):
@@ -148,9 +150,9 @@ def return_definition(host: Host, name: str, path: str, options: ChangeOptions) 
         planned = takeover.plan_return(host, resource, path)
         if takeover.is_returned(store.live.root, resource, planned):
             return Move(guest=resource.id, result="unchanged")
-        here = safety.own_node(host, store.status)
+        here = store.live.here
         is_kept = bool(resource.params.get("definition"))
-        others = tuple(node.name for node in store.status.nodes if node.name != here and node.is_online)
+        others = tuple(node.name for node in store.live.status.nodes if node.name != here and node.is_online)
         if is_kept:
             _require_all_nodes(
                 store, path, takeover.find_silent_nodes(host, resource, others), warns=operation.is_dry_run
@@ -168,7 +170,7 @@ def return_definition(host: Host, name: str, path: str, options: ChangeOptions) 
 
 def _require_all_nodes(store: GuestStore, path: str, failures: Sequence[str], *, warns: bool) -> None:
     """Raise UserError for nodes that do not get a definition: the guest would start from whatever their file says."""
-    offline = (f"{node.name}: offline" for node in store.status.nodes if not node.is_online)
+    offline = (f"{node.name}: offline" for node in store.live.status.nodes if not node.is_online)
     errors = [f"{path}: not written on {failure}" for failure in (*failures, *offline)]
     if errors and not store.options.is_overridden:
         raise UserError(join("\n", (*errors, "the cluster keeps the definition (--override continues)")))

@@ -85,7 +85,7 @@ def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
         claim_guests(host, options, order.name, details=f"of {order.origin}") as (operation, store),
         contextlib.ExitStack() as origin,
     ):
-        change.read_kept_definition(store.live, order.origin)
+        change.read_kept_definition(store.live.document, order.origin)
         guest = PoolGuest(operation, store, order.name, "clone", arguments, fields)
         guest.pools.storage(values.get("pool", ""))
         origin.enter_context(guest.pools.hold(order.origin, options.command))

@@ -7,18 +7,18 @@ import functools
 import secrets
 from collections.abc import Callable, Iterator
 
-from kvmha.actions.admission import libvirt_access, limits, safety
+from kvmha.actions.admission import libvirt_access, limits
 from kvmha.actions.command_frame.guest_watch import RunWatch
 from kvmha.actions.guest_config import change
 from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.guest_data import freeze
 from kvmha.cluster.state.guest_processes import libvirt_uri
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.firmware import copies, paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.host import CommandError
 from kvmha.host.interruption import Undisturbed
-from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import about, advise
 from kvmha.storage.disks import find_disks
 from kvmha.storage.image_files import read_named_files
@@ -26,7 +26,6 @@ from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import Disk, parse_hard_disks
 from kvmha.tools.libvirt import Libvirt, LibvirtError, safeguards
 from kvmha.tools.libvirt.backup import GuestBackup
-from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import node_status
 
 PAUSE_LIMITS_S = (15, 45, 120)
@@ -47,10 +46,10 @@ class Origin:
         self.host = store.host
         self.name = name
         self.report = store.options.report
-        self.xml = change.read_kept_text(store.live, name)
+        self.xml = change.read_kept_text(store.live.document, name)
         self.identity = parse_identity(self.xml.encode())
         self.params = store.live.records.effective(change.find_guest(store.live.records, name)).params
-        self.access = NodeAccess(self.host, safety.own_node(self.host, store.status))
+        self.access = store.live.access
         self._may_freeze = freeze.may_freeze(store.described, name)
         self.disks = _list_written_disks(self.xml)
         if not self.disks:
@@ -76,7 +75,7 @@ class Origin:
 
     def _query_node(self) -> str:
         """Return where it runs, or nothing. Raises CommandError while that changes."""
-        seen = safety.query_status(self.host).resource(self.name)
+        seen = LiveCluster(self.host).status.resource(self.name)
         if seen is None or seen.pending not in ("", "Monitoring") or len(seen.nodes) > 1:
             raise self.error("is starting, stopping or migrating: wait for the end of that")
         return seen.nodes[0] if seen.nodes else ""
@@ -157,9 +156,9 @@ class Origin:
     @contextlib.contextmanager
     def stopped(self) -> Iterator[Callable[[], bool]]:
         """Give a function that tells whether the guest has been stopped ever since. Nothing keeps it from starting."""
-        watch = RunWatch(cib.query_document(self.host).root, self.name)
+        watch = RunWatch(LiveCluster(self.host).root, self.name)
         was_stopped = not self._query_node()
-        yield lambda: was_stopped and not watch.has_run(cib.query_document(self.host).root) and not self._query_node()
+        yield lambda: was_stopped and not watch.has_run(LiveCluster(self.host).root) and not self._query_node()
 
     @contextlib.contextmanager
     def _paused(self, limit_s: int) -> Iterator[Callable[[], bool]]:
@@ -219,7 +218,7 @@ class Origin:
         """Resume the guest, also if it has migrated meanwhile, which leaves it paused."""
         libvirt = self._connect(self.node)
         if libvirt.number(self.identity) is None or libvirt.progress(self.identity) is not None:
-            crm_resource.wait_idle(self.host, timeout=10 * TIMEOUT_S)
+            LiveCluster(self.host).wait_until_idle(timeout=10 * TIMEOUT_S)
             self.node = self._query_node()
         if self.node and self._is_paused(self.node):
             self._connect(self.node).resume(self.identity)
@@ -228,8 +227,8 @@ class Origin:
 def query_stamp(store: GuestStore, name: str) -> str:
     """Return a word that is another one once a guest has changed, or may have run; nothing while it runs."""
     host = store.host
-    seen = store.status.resource(name)
-    xml = change.read_kept_text(store.live, name)
+    seen = store.live.status.resource(name)
+    xml = change.read_kept_text(store.live.document, name)
     if seen is None or seen.nodes or seen.pending:
         return ""
     disks = [disk for disk in find_disks(host, xml) if disk.is_written and not disk.is_drive]

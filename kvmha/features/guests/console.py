@@ -8,12 +8,12 @@ import socket
 import threading
 from collections.abc import Callable
 
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.actions.admission.author import find_author
 from kvmha.actions.guest_config import failures
 from kvmha.actions.guest_config.change import find_guest
-from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.guest_data.running_guest import find_identity
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.guests import console_holder
 from kvmha.host import CommandError, CommandFailed, Host
@@ -87,15 +87,14 @@ def _find_node(host: Host, name: str) -> tuple[NodeAccess, str]:
     """Return the way to the nodes, and the one that runs a guest. Raises UserError."""
     if _find_copy(host, name) is not None:
         return NodeAccess(host, host.name()), host.name()
-    live = query_cluster(host)
-    if _find_first_boot(host, live, name) is not None:
+    live = LiveCluster(host).require()
+    if _find_first_boot(host, live.document, name) is not None:
         return NodeAccess(host, host.name()), host.name()
     find_guest(live.records, name)
-    status = safety.query_status(host)
-    seen = status.resource(name)
+    seen = live.status.resource(name)
     if seen is None or not seen.nodes:
         raise UserError(about(name, "does not run"), advise(f"kvmha guest start {name}", "starts it"))
-    return NodeAccess(host, safety.own_node(host, status)), failures.find_node(live.root, seen)
+    return live.access, failures.find_node(live.root, seen)
 
 
 def _find_copy(host: Host, name: str) -> GuestIdentity | None:
@@ -117,7 +116,7 @@ def open_here(host: Host, name: str, kind: str, *, takes_over: bool = False) -> 
     started = started_domains.read(host, name)
     guest = started.guest if started is not None else _find_copy(host, name)
     if guest is None:
-        live = query_cluster(host)
+        live = LiveCluster(host).require().document
         guest = _find_first_boot(host, live, name) or find_identity(host, live.records, name)
     libvirt = libvirt_access.connect(host)
     domain = libvirt.domain(guest)

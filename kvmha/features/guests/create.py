@@ -132,7 +132,7 @@ class _Creation:
         operation = self._operation
         store = self._store
         new = self.new
-        refuse_known_guest(host, store.live, new.name)
+        refuse_known_guest(host, store.live.document, new.name)
         _refuse_unusable_node(host, new)
         described = store.described or live_description.describe(host, store.live.records)
         described = live_description.with_live_guests(described, store.live.records)
@@ -150,7 +150,7 @@ class _Creation:
             return Addition(guest=new.name, result="added", completed=planned.notes)
         if not disk.is_there:
             with new_disk.reserve(host, disk):
-                store.refuse(list(store.find_node_objections(planned, store.live.edited(planned.apply))))
+                store.refuse(list(store.find_node_objections(planned, store.live.document.edited(planned.apply))))
         operation.note_change()
         operation.remedy = unfinished.write_note(host, new.name, self._arguments)
         load = store.describe_load()
@@ -184,7 +184,7 @@ class _Creation:
         password = ", its password" if "password-file" in new.seed else ""
         guest.set_source(f"its image{password} or a file for cloud-init", self._query_stamp())
         if added := guest.find_added():
-            self.is_installing = boot_order.has_installer(change.read_kept_text(store.live, new.name))
+            self.is_installing = boot_order.has_installer(change.read_kept_text(store.live.document, new.name))
             if self.is_installing and self._operation.proceed(by_transaction=True):
                 self._listen(effective_params(store.live.records, new.name), ())
             return added
@@ -228,7 +228,13 @@ class _Creation:
         store = self._store
         new = self.new
         return change.plan_addition(
-            store.host, store.live, store.described, machine, new.fields, source=new.name, author=store.options.author
+            store.host,
+            store.live.document,
+            store.described,
+            machine,
+            new.fields,
+            source=new.name,
+            author=store.options.author,
         )
 
     def _query_stamp(self) -> str:
@@ -250,7 +256,7 @@ class _Creation:
         store = self._store
         new = self.new
         if new.iso:
-            nodes = safety.list_online(store.status, planned.guest.nodes)
+            nodes = store.live.list_online(planned.guest.nodes)
             uris = installation.list_uris(self._host, _render_params(planned), nodes)
             self._unshared = install_media.list_unshared(self._host, new, uris)
             obstacle = install_media.find_obstacle(store, new, self._unshared) if self._unshared else ""
@@ -288,10 +294,10 @@ class _Creation:
 
     def _listen(self, params: Mapping[str, str], nodes: Sequence[str]) -> None:
         if self._listeners is not None:
-            status = self._store.status
+            live = self._store.live
             name = self.new.name
-            uris = installation.list_uris(self._host, params, nodes or [node.name for node in status.nodes])
-            for node in self._listeners.start(uris, safety.list_online(status, nodes)):
+            uris = installation.list_uris(self._host, params, nodes or [node.name for node in live.status.nodes])
+            for node in self._listeners.start(uris, live.list_online(nodes)):
                 remedy = advise(
                     f"kvmha guest cdrom {name} --eject",
                     condition="if this command still waits after the installation, run",

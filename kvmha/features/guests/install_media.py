@@ -7,15 +7,15 @@ import os
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
-from kvmha.actions.admission import libvirt_access, safety
-from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
+from kvmha.actions.admission import libvirt_access
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
 from kvmha.actions.images import catalog, node_copies
 from kvmha.actions.images.add import ImageOrder, add_image
 from kvmha.actions.images.remove import remove_image
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.guests.new_guest import NewGuest
 from kvmha.host import CommandError, Host
-from kvmha.nodes.access import NodeAccess
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.domain import boot_order, drives
@@ -29,7 +29,7 @@ ROLES = {"iso": "installer", "drivers": "drivers"}
 
 def resolve_names(store: GuestStore, new: NewGuest) -> NewGuest:
     """Return a guest with paths in place of the names of images. Raises UserError."""
-    here = safety.own_node(store.host, store.status)
+    here = store.live.here
     paths: dict[str, Any] = {}
     for field in ("image", *ROLES):
         value: str = getattr(new, field)
@@ -67,13 +67,12 @@ def _is_shared(host: Host, path: str, uris: Iterable[str]) -> bool:
 
 def find_obstacle(store: GuestStore, new: NewGuest, fields: Collection[str]) -> str:
     """Return why the files of these fields cannot become images of the cluster; nothing if they can."""
-    host = store.host
     size = sum(store.host.size(getattr(new, field)) for field in fields)
     for image in catalog.read(store.live.records).values():
         if image.made_for != new.name and image.name in (name_copy(new.name, field) for field in fields):
             return f"the cluster has another image {image.name}"
-    access = NodeAccess(host, safety.own_node(host, store.status))
-    for node, answer in node_copies.query(access, store.live.records, safety.list_online(store.status)).items():
+    access = store.live.access
+    for node, answer in node_copies.query(access, store.live.records, store.live.list_online()).items():
         if answer.error or (answer.has_libvirt and answer.room < size):
             return f"{node}: {answer.error or f'not enough free space in {IMAGE_FILES.path}'}"
     return ""
@@ -103,7 +102,7 @@ def remove_copy(host: Host, guest: str, options: ChangeOptions) -> None:
     """Remove the image that was made of a guest's installer, if there is one."""
     name = name_copy(guest, "iso")
     try:
-        if _is_copy(query_cluster(host).records, name, guest):
+        if _is_copy(LiveCluster(host).require().records, name, guest):
             remove_image(host, name, options.replace(command="image remove"))
     except (UserError, CommandError) as error:
         options.warn(

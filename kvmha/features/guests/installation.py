@@ -11,13 +11,14 @@ import functools
 import os
 from collections.abc import Iterable, Mapping
 
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.guest_config import change
 from kvmha.actions.guest_config.addition import Addition
-from kvmha.actions.guest_config.guest_store import ChangeOptions, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data.running_guest import RunningGuest
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.guests import cdrom, install_media, power
 from kvmha.features.guests.new_guest import NewGuest
@@ -126,12 +127,12 @@ def finish(
             ending, node = _wait_for_end(host, new, listeners, timeout_s, is_stopped=is_stopped)
         if ending == guest_events.RESTART and is_stopped:
             # It has just been reset, and must not boot its system: that of a template would take an identity.
-            RunningGuest(host, query_cluster(host).records, name, node).cut_power()
+            RunningGuest(host, LiveCluster(host).require().records, name, node).cut_power()
         if ending == guest_events.POWER_OFF or is_stopped:
             power.switch_guest(host, name, "stop", options.replace(command="guest stop"), is_forced=ending != EJECTED)
         if ending != EJECTED:
             options.report(f"{name}: the installation has ended with a {ending}")
-            drive = drives.list_drives(change.read_kept_text(query_cluster(host), name))[0].target
+            drive = drives.list_drives(change.read_kept_text(LiveCluster(host).require().document, name))[0].target
             cdrom.change_medium(host, name, "", options.replace(command="guest cdrom"), drive=drive, is_forced=True)
         install_media.remove_copy(host, name, options)
         remedy = "it is installed; start it with " + advise(f"kvmha guest start {name}")
@@ -157,13 +158,13 @@ def _wait_for_end(
         if ending and not _is_being_stopped(host, name, node):
             if ending == guest_events.POWER_OFF or is_stopped:
                 # At once: the next monitor would count a failure, and start the guest again.
-                cib.apply_edit(host, functools.partial(_order_stop, name))
+                LiveCluster(host).edit(functools.partial(_order_stop, name))
             return ending, node
         if host.now() >= asked_at + CLUSTER_POLL_S:
             asked_at = host.now()
             # The cluster may be electing, or fencing the guest's node.
             with contextlib.suppress(CommandError):
-                live = cib.query_document(host)
+                live = LiveCluster(host).document
                 if not boot_order.has_installer(change.read_kept_text(live, name)):
                     return EJECTED, ""
                 if target_role.is_stopped(live.records, change.find_guest(live.records, name)):
@@ -171,7 +172,7 @@ def _wait_for_end(
                         about(name, "was stopped during its installation"),
                         advise(f"kvmha guest start {name}", "starts it"),
                     )
-                listeners.renew(safety.list_online(safety.query_status(host)))
+                listeners.renew(LiveCluster(host).list_online())
     raise UserError(
         about(name, f"its installer has neither restarted nor powered off within {timeout_s / 60:g} minutes")
     )
@@ -183,10 +184,10 @@ def _order_stop(name: str, root: cib.Element) -> None:
 
 def _is_being_stopped(host: Host, name: str, node: str) -> bool:
     """Tell whether the guest has ended because its power button was pressed. Raises CommandError."""
-    if RunningGuest(host, cib.query_document(host).records, name, node).is_shutting_down():
+    if RunningGuest(host, LiveCluster(host).records, name, node).is_shutting_down():
         return True
-    seen = safety.query_status(host).resource(name)
-    live = cib.query_document(host).records
+    seen = LiveCluster(host).status.resource(name)
+    live = LiveCluster(host).records
     if seen is None or seen.pending == power.STOPPING or target_role.is_stopped(live, change.find_guest(live, name)):
         return True
     return any(name in each.guests and each.verb in STOPPING_VERBS for each in claims.query(NodeAccess(host)))

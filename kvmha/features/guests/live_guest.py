@@ -9,7 +9,8 @@ from xml.etree.ElementTree import Element
 from kvmha.actions.admission import definition, libvirt_access, safety
 from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.guest_config import change, live_description
-from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.policy.claims import CONTROL
@@ -40,10 +41,11 @@ class LiveGuest:
         """Ask the cluster and libvirt again."""
         host = self.host
         name = self.name
-        self.live = self.operation.check_unfinished(query_cluster(host))
-        self.store = GuestStore(host, self.live, self.options)
+        self.live = LiveCluster(host).require()
+        self.operation.check_unfinished(self.live.document)
+        self.store = GuestStore(self.live, self.options)
         self.cluster = self.store.described or live_description.describe(host, self.live.records)
-        self.xml = change.read_kept_text(self.live, name)
+        self.xml = change.read_kept_text(self.live.document, name)
         self.params = change.find_guest(self.live.records, name).params
         parsed = definition.parse(self.xml, name)
         self.identity = GuestIdentity(name=parsed.name, uuid=parsed.uuid)
@@ -58,7 +60,7 @@ class LiveGuest:
 
     def _find_node(self) -> str:
         """Return where the guest runs. Raises UserError unless the cluster knows that, and leaves it so."""
-        seen = self.store.status.resource(self.name)
+        seen = self.live.status.resource(self.name)
         root = self.live.root
         if seen is None or not seen.is_managed:
             problem = "the cluster does not manage it, and may not know where it runs (end the maintenance first)"
@@ -113,7 +115,13 @@ class LiveGuest:
     def store_devices(self, xml: str, objections: Collection[str] = (), *also: Callable[[CibElement], None]) -> bool:
         """Check and store a definition with other devices, and read the guest again; tell whether it has changed."""
         planned = change.plan_update(
-            self.host, self.live, self.store.described, self.name, xml, source=self.name, author=self.options.author
+            self.host,
+            self.live.document,
+            self.store.described,
+            self.name,
+            xml,
+            source=self.name,
+            author=self.options.author,
         ).replace(also=also)
         is_changed = self.store.check(planned, objections=[*objections, *self.find_saved_state()])
         if is_changed:

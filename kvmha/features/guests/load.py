@@ -6,13 +6,13 @@ import functools
 import math
 from collections.abc import Iterator, Mapping
 
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.actions.guest_config import failures
 from kvmha.actions.guest_config.change import find_guest
-from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.guest_identity import effective_params
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy.guest_load import GuestCounters, GuestLoad, compute_load
@@ -49,9 +49,9 @@ def watch_load(host: Host, name: str) -> Iterator[tuple[str, GuestLoad]]:
 
 def _watch_on_node(host: Host, name: str) -> Iterator[tuple[str, GuestLoad]]:
     """Yield the same until the guest leaves its node."""
-    live = query_cluster(host)
+    live = LiveCluster(host).require()
     find_guest(live.records, name)
-    node = failures.find_node(live.root, safety.query_status(host).resource(name))
+    node = failures.find_node(live.root, live.status.resource(name))
     if not node:
         raise UserError(about(name, "does not run"), advise(f"kvmha guest start {name}", "starts it"))
     uri = libvirt_access.node_uri(host, effective_params(live.records, name), node)
@@ -77,8 +77,9 @@ def watch_all(host: Host, interval_s: float = INTERVAL_S) -> Iterator[list[tuple
     before: dict[tuple[str, str], GuestCounters] = {}
     for number, _ in enumerate(host.poll(math.inf, interval_s)):
         if number % ROUNDS == 0:
-            live = query_cluster(host).records
-            online = safety.list_online(safety.query_status(host))
+            cluster = LiveCluster(host).require()
+            live = cluster.records
+            online = cluster.list_online()
             guests = {
                 each.id: find_identity(host, live, each.id) for each in live.primitives() if each.agent in GUEST_AGENTS
             }

@@ -50,9 +50,9 @@ def set_login(host: Host, name: str, assignments: Sequence[str], options: Change
     values, _others = split_arguments(name, assignments, OF_LOGIN)
     seed = Seed(host, name, values, options.report)
     with claim_guests(host, options, name, details=" ".join(values)) as (operation, store):
-        xml = change.read_kept_text(store.live, name)
+        xml = change.read_kept_text(store.live.document, name)
         seed.refuse_no_interface(xml)
-        for work in unfinished.find(store.live, [name]):
+        for work in unfinished.find(store.live.document, [name]):
             if work.kind != unfinished_work.LOGIN:
                 raise UserError(unfinished_work.describe(work))
         written = {target: 0 for target, disk in parse_hard_disks(xml).items() if disk.is_written}

@@ -171,7 +171,7 @@ def _find_added(guest: LiveGuest, port: Port, mac: str, model: str) -> Interface
 
 def _find_removed(guest: LiveGuest, mac: str) -> Interface | None:
     """Return the interface that the last change has taken out of the definition: the guest has let go of it since."""
-    current = change.read_kept_definition(guest.live, guest.name)
+    current = change.read_kept_definition(guest.live.document, guest.name)
     revisions = guest.store.history(guest.name).revisions(guest.identity.name, current)
     return next((_find(earlier.xml, mac) for earlier in revisions[1:2]), None)
 

@@ -12,6 +12,7 @@ from kvmha.actions.guest_config.blocked_guest import find_source
 from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.cluster_source import read_text_file
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.guests.run_states import gather_run_states
 from kvmha.host import Host
 from kvmha.policy.guest import GuestIdentity
@@ -54,15 +55,17 @@ class GuestOverview(Record):
     remark: str = ""
 
 
-def list_guests(host: Host, live: cib.Document, status: ClusterStatus, *, only: str = "") -> tuple[GuestOverview, ...]:
+def list_guests(live: LiveCluster, *, only: str = "") -> tuple[GuestOverview, ...]:
     """Return all guests of the cluster by name; with ``only``, libvirt is asked what waits for that one alone.
 
     Raises UserError if the definitions cannot be read.
     """
+    host = live.host
+    status = live.status
     stored = read_definitions(live.root)
     primitives = live.records.primitives()
     guests = sorted((each for each in primitives if each.agent in GUEST_AGENTS), key=lambda guest: guest.id)
-    states = gather_run_states(host, live, status, only=only)
+    states = gather_run_states(live, only=only)
     overviews = [_with_run_state(_overview(guest, stored, status), states) for guest in guests]
     overviews = [one.replace(node=find_source(live.root, status.resource(one.name)) or one.node) for one in overviews]
     calls = {
@@ -76,10 +79,10 @@ def list_guests(host: Host, live: cib.Document, status: ClusterStatus, *, only: 
     return tuple(overview.replace(waiting=waiting.get(overview.name, ())) for overview in overviews)
 
 
-def query_guest(host: Host, live: cib.Document, status: ClusterStatus, name: str) -> GuestOverview:
+def query_guest(live: LiveCluster, name: str) -> GuestOverview:
     """Return one guest. Raises UserError."""
     find_guest(live.records, name)
-    return next(guest for guest in list_guests(host, live, status, only=name) if guest.name == name)
+    return next(guest for guest in list_guests(live, only=name) if guest.name == name)
 
 
 def read_definition(host: Host, live: cib.Document, guest: GuestOverview) -> str:

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Literal
 
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.guest_config.change import find_guest
-from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.guest_data.guest_shutdown import RESUMABLE
 from kvmha.actions.guest_data.running_guest import find_identity
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.guests.run_states import gather_run_states
 from kvmha.host import CommandError, Host
@@ -89,12 +89,12 @@ class _ActiveGuest:
     """A guest that has a process on one node, and with which the cluster does nothing now. Raises UserError."""
 
     def __init__(self, host: Host, name: str, operation: Operation) -> None:
-        live = operation.check_unfinished(query_cluster(host))
-        status = safety.query_status(host)
+        live = LiveCluster(host).require()
+        operation.check_unfinished(live.document)
         configured = live.records.effective(find_guest(live.records, name))
         self.params = configured.params
         self.as_node = configured.meta.get("remote-node", "")
-        self.run_state, remark = gather_run_states(host, live, status).get(name, (run_state.STOPPED, ""))
+        self.run_state, remark = gather_run_states(live).get(name, (run_state.STOPPED, ""))
         start = f"kvmha guest start {name}"
         if self.run_state == run_state.STOPPED:
             raise UserError(about(name, "does not run"), advise(start, "starts it"))
@@ -106,7 +106,7 @@ class _ActiveGuest:
             raise UserError(about(name, "a failure has blocked it"), advise(start, "clears that"))
         if self.run_state == run_state.FROZEN:
             raise UserError(parse_subject(remark))
-        resource = status.resource(name)
+        resource = live.status.resource(name)
         # A guest's first monitor is shown as under way.
         if resource is None or self.run_state not in (run_state.RUNNING, "monitoring", *run_state.STANDSTILLS):
             raise UserError(

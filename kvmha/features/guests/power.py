@@ -21,12 +21,12 @@ from kvmha.actions.guest_config.guest_store import (
     ChangeOptions,
     GuestStore,
     claim_guests,
-    query_cluster,
 )
 from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, advise_power_cut
 from kvmha.actions.guest_data.running_guest import SHUTDOWN, RunningGuest
 from kvmha.actions.pools import waiting_writes
 from kvmha.cluster.facts.records import GUEST_AGENTS
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.host.interruption import Undisturbed
@@ -36,7 +36,7 @@ from kvmha.policy.cluster_snapshot import Resource
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.storage import left_disks
-from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate, node_clocks, rest
+from kvmha.tools.pacemaker import cib, consent, crm_simulate, node_clocks
 from kvmha.tools.pacemaker.cib import (
     Document,
     Element,
@@ -47,7 +47,6 @@ from kvmha.tools.pacemaker.cib import (
     target_role,
 )
 from kvmha.tools.pacemaker.crm_mon import ResourceStatus
-from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
 STOPPING: Final = "Stopping"
 MIGRATING: Final = "Migrating"
@@ -93,7 +92,7 @@ def switch_guests(
 
     A guest starts after those that it needs, and stops before them. Raises UserError for a name that is no guest's.
     """
-    live = query_cluster(host).records
+    live = LiveCluster(host).require().records
     for name in names:
         find_guest(live, name)
     after = guest_order.read_after(live)
@@ -148,13 +147,13 @@ class GuestPower:
         self._live = live
         self._options = store.options
         self._resource = find_guest(live.records, name)
-        self._seen = self._store.status.resource(name)
+        self._seen = self._live.status.resource(name)
         self._nodes = self._seen.nodes if self._seen is not None else ()
         self._node = failures.find_node(live.root, self._seen)
         self._is_wanted = not target_role.is_stopped(live.records, self._resource)
         self._timeout_s = START_TIMEOUT_S + self._read_timeout_s("stop") + self._read_timeout_s("start")
         source = find_source(live.root, self._seen)
-        self._blocked = BlockedGuest(self._host, live, name, source) if source else None
+        self._blocked = BlockedGuest(self._host, live.document, name, source) if source else None
 
     # ------------------------------------------------------------------- verbs
 
@@ -166,7 +165,7 @@ class GuestPower:
         if self._is_migrating() and not self._options.is_dry_run:
             return self._wait_for_migration().start()
         self._refuse_other_site()
-        after = self._live.edited(self._let_run)
+        after = self._live.document.edited(self._let_run)
         if not self._nodes:
             self._refuse_unmanaged()
         if not self._nodes and not self._is_wanted:
@@ -180,16 +179,16 @@ class GuestPower:
             disturbed = safety.find_disturbed(host, name, self._live.text, after.text)
             self._store.refuse((*room_check.find_objections(host, change), *disturbed))
         choose_disks = self._check_left_disks()
-        failed = failures.list_failed(self._live, self._store.status, name)
+        failed = failures.list_failed(self._live, name)
         is_running = self._seen is not None and bool(self._nodes) and self._is_wanted and not self._seen.pending
         result: PowerResult = "started" if not is_running else "cleared" if failed else "unchanged"
         if not self._operation.proceed(by_transaction=True):
             return PowerChange(guest=name, result=result, node=self._node)
         if choose_disks is not None:
-            cib.apply_edit(host, choose_disks)
+            self._live.edit(choose_disks)
         # First: a guest that may run would be kept from the nodes on which it has failed.
         self._clear_failures(failed)
-        cib.apply_edit(host, self._let_run)
+        self._live.edit(self._let_run)
         if result == "unchanged":
             return PowerChange(guest=name, result=result, node=self._node)
         if result == "started":
@@ -204,40 +203,43 @@ class GuestPower:
         shutdowns: list[GuestShutdown] = []
         if self._nodes:
             self._refuse_unmanaged()
-            others = self._check_others(self._live.edited(self._keep_stopped), "stops")
+            others = self._check_others(self._live.document.edited(self._keep_stopped), "stops")
             shutdowns = self._plan_shutdowns(others, "stop", is_forced=is_forced)
-        is_changed = bool(self._nodes) or self._live.edited(self._keep_stopped).text != cib.format_tree(self._live.root)
-        has_failed = name in failures.list_failed(self._live, self._store.status, name)
+        before = self._live.document
+        is_changed = bool(self._nodes) or before.edited(self._keep_stopped).text != cib.format_tree(before.root)
+        has_failed = name in failures.list_failed(self._live, name)
         result: PowerResult = "stopped" if is_changed else "cleared" if has_failed else "unchanged"
         change = PowerChange(guest=name, result=result, stopped_on=self._node)
         if result == "unchanged" or not self._operation.proceed(by_transaction=True):
             return change
         running = self._prepare_stop(is_forced=is_forced)
         with self._shut_down(shutdowns):
-            cib.apply_edit(self._host, self._keep_stopped)
+            self._live.edit(self._keep_stopped)
             if running is not None:
                 self._wait_until_stopping(running, is_forced=is_forced)
                 self._wait_while_stopping()
                 change = change.replace(ended=_query_ending(running, shutdowns))
         # It may have been about to start.
-        if rest.wait_briefly(self._host) is None:
-            crm_resource.wait_idle(self._host, timeout=self._timeout_s)
+        after = LiveCluster(self._host)
+        if not after.wait_for_rest():
+            after.wait_until_idle(timeout=self._timeout_s)
         seen = self._query()
         if seen is not None and seen.nodes:
             raise self._still_running_error()
         if has_failed:
             failures.clear(self._host, name, timeout=self._timeout_s)
         if self._blocked is not None:
-            cib.apply_edit(self._host, lambda root: move_constraint.remove(root, name))
+            self._live.edit(lambda root: move_constraint.remove(root, name))
         return change
 
     def _stop_after_move(self, *, is_forced: bool) -> PowerChange:
         """End the guest's move, and stop it where it is then. Pacemaker would begin no stop before that."""
         name = self._name
         self._refuse_unmanaged()
-        self._check_others(self._live.edited(lambda root: target_role.write(root, name, target_role.STOPPED)), "stops")
+        stopped = self._live.document.edited(lambda root: target_role.write(root, name, target_role.STOPPED))
+        self._check_others(stopped, "stops")
         for node in self._nodes:
-            waiting_writes.refuse_guest_stop(self._host, self._live, name, node)
+            waiting_writes.refuse_guest_stop(self._host, self._live.document, name, node)
         if not self._operation.proceed(by_transaction=True):
             return PowerChange(guest=name, result="stopped", stopped_on=self._node)
         self._options.report(f"{name}: is being moved, and stops when that has ended or is aborted")
@@ -289,7 +291,7 @@ class GuestPower:
                 advise(f"kvmha migrate {name} --cold", "restarts it elsewhere"),
             )
         self._store.refuse(failures.find_start_errors(self._live.root, name))
-        others = self._check_others(self._live.edited(self._keep_stopped), "restarts")
+        others = self._check_others(self._live.document.edited(self._keep_stopped), "restarts")
         shutdowns = self._plan_shutdowns(others, "restart", is_forced=is_forced)
         change = PowerChange(guest=name, result="restarted", stopped_on=self._node)
         if not self._operation.proceed(by_transaction=True):
@@ -311,7 +313,7 @@ class GuestPower:
     def _check_left_disks(self) -> Callable[[Element], None] | None:
         """Refuse a start from disks that the guest has left; with --override, return the edit that allows it."""
         domain = self._resource.params.get("domain", "")
-        stored = lost_configurations.read_definitions(self._live).get(domain)
+        stored = lost_configurations.read_definitions(self._live.document).get(domain)
         marks = left_disks.find_newer(self._host, stored) if stored is not None and not self._nodes else []
         self._store.refuse([f"{mark.describe(self._name)}, and would lack all it wrote since" for mark in marks])
 
@@ -323,7 +325,7 @@ class GuestPower:
 
     def _is_migrating(self) -> bool:
         names = (self._name, *failures.list_required(self._live.records, self._name))
-        busy = (each for each in self._store.status.resources if each.name in names and each.pending)
+        busy = (each for each in self._live.status.resources if each.name in names and each.pending)
         return any(each.pending == MIGRATING or len(each.nodes) > 1 for each in busy)
 
     def _find_move_left_s(self, root: Element) -> float:
@@ -347,7 +349,7 @@ class GuestPower:
         """Tell whether the command that has ordered a move is gone, and the cluster does no more for that."""
         if move_constraint.held_node(root, self._name) or self._is_claimed():
             return False
-        return self._blocked is not None or (bool(self._nodes) and is_quiet(self._host, self._live))
+        return self._blocked is not None or (bool(self._nodes) and self._live.is_quiet())
 
     def _is_claimed(self) -> bool:
         """Tell whether another command, which lives, may be moving the guest."""
@@ -364,7 +366,7 @@ class GuestPower:
         if not kept_stopped.is_at_other_site(self._live.root, name):
             return
         problem = about(name, "is kept stopped, as it has left for another site")
-        way_back = unfinished.format_way_back(self._live, name)
+        way_back = unfinished.format_way_back(self._live.document, name)
         if described is not None and described.site is not None and described.site.standby:
             # Only that command knows of half written disks, and ends what the nodes have heard from the standby.
             if_lost = (
@@ -393,7 +395,7 @@ class GuestPower:
 
     def _refuse_unmanaged(self) -> None:
         """Raise UserError if the cluster would do nothing now, and all of it whenever the maintenance ends."""
-        if cause := consent.find_maintenance(self._live, self._store.status, self._name):
+        if cause := consent.find_maintenance(self._live.document, self._live.status, self._name):
             raise UserError(
                 about(self._name, f"not managed by the cluster: {cause} (have the cluster manage it again first)")
             )
@@ -408,7 +410,7 @@ class GuestPower:
             return {each.subject.partition(":")[0] for each in changes if each.action in ("stop", "restart", "move")}
 
         then = list_stopping(after) - {self._name}
-        others = sorted(then - list_stopping(self._live)) if then else []
+        others = sorted(then - list_stopping(self._live.document)) if then else []
         guests = {resource.id for resource in live.primitives() if resource.agent in GUEST_AGENTS} - {*self._along}
         self._store.refuse([about(other, f"{verb} with {self._name}") for other in others if other in guests])
         if others:
@@ -421,11 +423,11 @@ class GuestPower:
         guests = {resource.id for resource in live.records.primitives() if resource.agent in GUEST_AGENTS}
         shutdowns = []
         for name in (*(other for other in others if other in guests), self._name):
-            node = failures.find_node(live.root, self._store.status.resource(name))
-            waiting_writes.refuse_guest_stop(self._host, live, name, node)
+            node = failures.find_node(live.root, self._live.status.resource(name))
+            waiting_writes.refuse_guest_stop(self._host, live.document, name, node)
             if not is_forced:
                 power_cut = advise_power_cut("guest", verb if name == self._name else "stop", name, "--force")
-                shutdowns.append(GuestShutdown(self._host, live, name, node, power_cut=power_cut))
+                shutdowns.append(GuestShutdown(self._host, live.document, name, node, power_cut=power_cut))
                 shutdowns[-1].refuse_paused()
         return shutdowns
 
@@ -468,7 +470,7 @@ class GuestPower:
             self._refuse_move(root)
             move_constraint.restart(root, self._name, self._node, until=until, banned_until=banned_until)
 
-        cib.apply_edit(self._host, edit)
+        self._live.edit(edit)
 
     @contextlib.contextmanager
     def _restart_constraints(self) -> Iterator[None]:
@@ -477,7 +479,7 @@ class GuestPower:
         finally:
             # Where that fails, they end by themselves.
             with Undisturbed(), contextlib.suppress(CommandError):
-                cib.apply_edit(self._host, lambda root: move_constraint.end_restart(root, self._name))
+                self._live.edit(lambda root: move_constraint.end_restart(root, self._name))
 
     def _clear_failures(self, failed: tuple[str, ...]) -> None:
         for name in failed:
@@ -506,7 +508,7 @@ class GuestPower:
             return None
         if self._seen.is_blocked and self._blocked is None:
             self._clear_failures((self._name,))
-            self._node = failures.find_node(cib.query_document(self._host).root, self._query()) or self._node
+            self._node = failures.find_node(LiveCluster(self._host).root, self._query()) or self._node
         if is_forced:
             self._options.report(f"{self._name}: cutting its power on {self._node}")
         return RunningGuest(self._host, self._live.records, self._name, self._node)
@@ -520,7 +522,7 @@ class GuestPower:
             yield
 
     def _query(self) -> ResourceStatus | None:
-        return safety.query_status(self._host).resource(self._name)
+        return LiveCluster(self._host).status.resource(self._name)
 
     def _wait_until_stopping(
         self, running: RunningGuest, *, is_forced: bool, renew: Callable[[], None] = lambda: None

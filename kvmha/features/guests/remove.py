@@ -8,17 +8,17 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 
-from kvmha.actions.admission import safety
 from kvmha.actions.command_frame import unfinished
 from kvmha.actions.command_frame.frame import Operation, UnfinishedError, operate
 from kvmha.actions.guest_config import failures, live_description, resource_change
 from kvmha.actions.guest_config.change import find_guest, read_definitions
-from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests
 from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, advise_power_cut
 from kvmha.actions.pools import waiting_writes
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.description.fields import ClusterDescription
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.guests import overview
 from kvmha.host import Host
@@ -29,7 +29,7 @@ from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.files import GUEST_FILES
 from kvmha.tools.domain import graphics_passwords, parse_identity
-from kvmha.tools.pacemaker import cib, crm_resource
+from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, disk_records, kept_stopped, own_properties, pool_disks, target_role
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
@@ -63,13 +63,13 @@ def remove_guest(
     with claim_guests(host, options, name) as (operation, store):
         live = store.live
         described = store.described
-        seen = store.status.resource(name)
+        seen = live.status.resource(name)
         resource = find_guest(live.records, name)
         stored = read_definitions(live.root)
         if seen is not None and seen.nodes and not seen.is_managed:
             raise _still_running_error(name, seen.nodes, "not managed")
         node = failures.find_node(live.root, seen)
-        shutdown = _plan_shutdown(host, live, name, node, is_forced=is_forced) if node else None
+        shutdown = _plan_shutdown(host, live.document, name, node, is_forced=is_forced) if node else None
         if node and not target_role.is_stopped(live.records, resource):
             confirm(f"{name} runs on {node}. It will be stopped, and removed from the cluster.")
         domain = overview.domain_name(resource)
@@ -78,17 +78,18 @@ def remove_guest(
         is_kept = bool(resource.params.get("definition"))
         if is_kept and domain in stored:
             path = _definition_path(domain)
-        pools = ClusterPools(host, live.records, described, store.status, options.report)
-        unused = _find_own_pool_disks(live, name)
-        removed = list(_remove_from_configuration(host, live.copy_tree(), name, domain, described))
+        pools = ClusterPools(live, described, options.report)
+        unused = _find_own_pool_disks(live.document, name)
+        removed = tuple(_remove_from_configuration(host, live.document.copy_tree(), name, domain, described))
 
-        def edit(root: Element) -> None:
+        def edit(root: Element) -> tuple[str, ...]:
             if is_kept:
                 # Its stop may have taken over disks that had moved.
                 _write_definition(host, root, domain)
-            removed[:] = _remove_from_configuration(host, root, name, domain, described)
+            constraints = tuple(_remove_from_configuration(host, root, name, domain, described))
             for disk in unused:
                 pools.give_up(root, disk)
+            return constraints
 
         if operation.proceed(by_transaction=True):
             options.report(f"{name}: stopping it")
@@ -96,9 +97,9 @@ def remove_guest(
                 _write_definition(host, live.root, domain)
             with shutdown.shut_down(options.report, cuts_power=is_forced) if shutdown else contextlib.nullcontext():
                 _stop_guest(operation, host, name, is_down=shutdown is not None and shutdown.is_down)
-            cib.apply_edit(host, edit)
+            removed = live.edit(edit)
     disks = tuple(disk.name for disk in unused)
-    return Removal(name=name, definition=path, constraints=tuple(removed), pool_disks=disks)
+    return Removal(name=name, definition=path, constraints=removed, pool_disks=disks)
 
 
 def _plan_shutdown(host: Host, live: cib.Document, name: str, node: str, *, is_forced: bool) -> GuestShutdown:
@@ -114,7 +115,7 @@ def forget_unfinished(host: Host, name: str, options: ChangeOptions) -> bool:
     """Forget a guest that never finished its first boot, and tell whether it is one."""
     if (
         all(work.guest != name for work in unfinished.read_notes(host))
-        or query_cluster(host).records.resource(name) is not None
+        or LiveCluster(host).require().records.resource(name) is not None
     ):
         return False
     with operate(host, options.command, name, is_dry_run=options.is_dry_run) as operation:
@@ -187,10 +188,9 @@ def _stop_guest(operation: Operation, host: Host, name: str, *, is_down: bool) -
 
     Raises CommandError if quorum is lost: the other nodes may go on with the stop.
     """
-    cib.apply_edit(host, lambda root: kept_stopped.stop_resources(root, [name]))
+    LiveCluster(host).edit(lambda root: kept_stopped.stop_resources(root, [name]))
     try:
-        crm_resource.wait_idle(host, timeout=IDLE_TIMEOUT_S)
-        cluster = safety.query_status(host)
+        cluster = LiveCluster(host).wait_until_idle(timeout=IDLE_TIMEOUT_S).status
         status = cluster.resource(name)
         if status is not None and status.nodes:
             if not cluster.is_quorate:
@@ -203,7 +203,7 @@ def _stop_guest(operation: Operation, host: Host, name: str, *, is_down: bool) -
             state = "not managed" if not status.is_managed else "still running after its stop"
             raise _still_running_error(name, status.nodes, state)
     except BaseException as error:
-        cib.apply_edit(host, lambda root: kept_stopped.cancel_removal(root, [name]))
+        LiveCluster(host).edit(lambda root: kept_stopped.cancel_removal(root, [name]))
         operation.remedy = "it is not removed, and runs again if it did before; the same command removes it"
         if isinstance(error, UserError) and not is_down:
             operation.note_reverted()

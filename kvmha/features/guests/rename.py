@@ -69,7 +69,7 @@ class Renaming(Record):
 def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies: Copies) -> Renaming:
     """Rename a guest. Raises UserError, CommandError."""
     with claim_guests(host, options, old, new, order=old) as (operation, store):
-        live = store.live
+        live = store.live.document
         begun = [work for work in operation.find_begun(live, RENAME) if (work.order, work.guest) == (old, new)]
         is_continued = bool(begun)
         at = (begun[0].since if begun else None) or host.wall_clock()
@@ -83,12 +83,12 @@ def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies:
         if not is_continued:
             if _is_domain_renamed(live, after, old, new):
                 _copy_firmware(store, old, read_definitions(after.root)[new].xml)
-            cib.apply_edit(host, edit)
+            store.live.edit(edit)
         operation.remedy = "renamed, but not yet all its backups and snapshots: " + advise(
             f"kvmha guest rename {old} {new}", "continues"
         )
         copies.follow(old, new, at)
-        cib.apply_edit(host, lambda root: _note_unfinished(root, new, ""))
+        store.live.edit(lambda root: _note_unfinished(root, new, ""))
         if is_continued and live.records.resource(old) is not None:
             operation.remedy = "choose another name"
             raise UserError(
@@ -116,27 +116,27 @@ def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None
     live = store.live
     options = store.options
     params = find_guest(live.records, old).params
-    seen = store.status.resource(old)
+    seen = store.live.status.resource(old)
     if new != definition.resource_name(new) or len(new) > LONGEST_NAME:
         raise UserError(f'not a name: "{new}" (expected a letter or _, then letters, digits, dots, _ and -)')
     if seen is not None and (seen.nodes or seen.pending):
         remedy = "run " + advise(f"kvmha guest stop {old}") + " first"
         raise UserError(about(old, f"runs on {', '.join(seen.nodes)}"), remedy)
-    after = live.edited(edit)
+    after = live.document.edited(edit)
     safety.refuse_too_large(host, live.records, after.text)
-    is_domain_renamed = _is_domain_renamed(live, after, old, new)
+    is_domain_renamed = _is_domain_renamed(live.document, after, old, new)
     if is_domain_renamed and params.get("snapshot") and host.exists(f"{params['snapshot']}/{old}.state"):
         remedy = f"to discard it, remove {params['snapshot']}/{old}.state"
         raise UserError(about(old, "has saved memory, which cannot be resumed under another name"), remedy)
-    objections = [*copies.find_objections(old, new), *_find_patterns(live, old, new)]
+    objections = [*copies.find_objections(old, new), *_find_patterns(live.document, old, new)]
     if is_domain_renamed:
         objections += node_objections.find_objections(
             host,
             new,
             definition.parse(read_definitions(after.root)[new].xml, new),
             params,
-            here=safety.own_node(host, store.status),
-            nodes=safety.list_online(store.status),
+            here=store.live.here,
+            nodes=store.live.list_online(),
             unreachable=set(),
             warn=options.warn,
         )

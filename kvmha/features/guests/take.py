@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.guest_config import change, libvirt_domains
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
@@ -30,12 +30,11 @@ def take_definition(host: Host, name: str, options: ChangeOptions) -> Update:
 def _take(operation: Operation, store: GuestStore, name: str) -> Update:
     host = store.host
     live = store.live
-    status = store.status
     options = store.options
-    kept = change.read_kept_definition(live, name)
+    kept = change.read_kept_definition(live.document, name)
     params = change.find_guest(live.records, name).params
-    seen = status.resource(name)
-    nodes = dict.fromkeys((*(seen.nodes if seen is not None else ()), safety.own_node(host, status)))
+    seen = live.status.resource(name)
+    nodes = dict.fromkeys((*(seen.nodes if seen is not None else ()), live.here))
     domains = [(node, domain) for node in nodes if (domain := _find_domain(host, params, node)) is not None]
     if not domains:
         raise UserError(about(name, f"libvirt has no such domain on {', '.join(nodes)}"))
@@ -44,12 +43,12 @@ def _take(operation: Operation, store: GuestStore, name: str) -> Update:
     lines = differences.describe_differences(kept.xml, domain.xml)
     if not domain.is_persistent and not lines:
         # libvirt's own text of a definition is longer, and says the same.
-        return store_definition(operation, store, name, change.read_kept_text(live, name), source=source)
+        return store_definition(operation, store, name, change.read_kept_text(live.document, name), source=source)
     # A dry run reports the differences with the change.
     if not options.is_dry_run:
         for line in lines:
             options.report(f"    {line}")
-    earlier = [each.xml for each in list_revisions(host, live, name, options.warn)[1:]] if kept.revision > 1 else []
+    earlier = [each.xml for each in list_revisions(live, name, options.warn)[1:]] if kept.revision > 1 else []
     remedy = "make your change with " + advise(f"kvmha guest edit {name}") + " instead"
     objections = [
         with_remedy(f"{name}: {part}: a change waits for its next start, and would be dropped", remedy)

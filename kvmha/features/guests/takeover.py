@@ -10,11 +10,12 @@ import os
 from collections.abc import Callable, Iterable, Mapping
 
 from kvmha.actions.admission import definition as definitions
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.actions.admission.author import Author
 from kvmha.actions.guest_config import libvirt_domains
 from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.cluster.state.guest_processes import libvirt_uri
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, cannot_write
 from kvmha.features.adopt import adopt_plan, adopt_steps, adopt_utilization
 from kvmha.features.adopt.adopt_plan import AdoptPlan, Swap
@@ -27,7 +28,6 @@ from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Element, Resource
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
-from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 DIRECTION = "definition"
@@ -58,11 +58,12 @@ def is_needed(resource: Resource) -> bool:
     )
 
 
-def plan_takeover(host: Host, root: Element, resource: Resource, status: ClusterStatus, author: Author) -> Takeover:
+def plan_takeover(live: LiveCluster, resource: Resource, author: Author) -> Takeover:
     """Return how the cluster gets the guest's definition: from the node where it runs. Raises UserError."""
-    seen = status.resource(resource.id)
-    node = seen.nodes[0] if seen is not None and seen.nodes else safety.own_node(host, status)
-    known = read_definitions(root)
+    host = live.host
+    seen = live.status.resource(resource.id)
+    node = seen.nodes[0] if seen is not None and seen.nodes else live.here
+    known = read_definitions(live.root)
     if resource.params.get("definition"):
         # An interrupted run has replaced the parameters already.
         domain = resource.params["domain"]
@@ -200,19 +201,19 @@ def run_takeover(
     predict_stranded: Callable[[str], Mapping[str, str] | None] | None = None,
 ) -> Proof:
     """Move the definition, and return the proof that the guest ran on. Raises AdoptError, CommandError."""
-    before = read_definitions(cib.query_document(host).root).get(planned.domain)
+    before = read_definitions(LiveCluster(host).root).get(planned.domain)
     if planned.stored is not None:
-        cib.apply_edit(host, lambda root: _write_definition(root, planned.domain, planned.stored))
+        LiveCluster(host).edit(lambda root: _write_definition(root, planned.domain, planned.stored))
     plan = AdoptPlan(direction=DIRECTION, swaps=(planned.swap,))
     try:
         proofs = adopt_steps.Adoption(host, plan, progress, predict_stranded).run()
     except adopt_steps.AdoptError:
         if planned.stored is not None:
             with contextlib.suppress(CommandError):
-                cib.apply_edit(host, lambda root: _take_back_definition(root, planned, before))
+                LiveCluster(host).edit(lambda root: _take_back_definition(root, planned, before))
         raise
     if planned.stored is None:
-        cib.apply_edit(host, lambda root: _write_definition(root, planned.domain, None))
+        LiveCluster(host).edit(lambda root: _write_definition(root, planned.domain, None))
     return proofs[0]
 
 

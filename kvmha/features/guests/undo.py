@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 
-from kvmha.actions.admission import conflicts, safety
+from kvmha.actions.admission import conflicts
 from kvmha.actions.guest_config import change, old_configurations, renamed_definition
-from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests, open_history, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests, open_history
 from kvmha.cluster.facts.records import GUEST_AGENTS
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.guests import overview
 from kvmha.features.guests.update_definition import Update, store_definition
@@ -18,8 +19,8 @@ from kvmha.remedy import about, advise
 from kvmha.storage import definition_copies
 from kvmha.storage.definition_copies import NodeCopy
 from kvmha.tools.domain import boot_order, graphics_passwords, moved_definition
-from kvmha.tools.pacemaker import cib, guest_definitions
-from kvmha.tools.pacemaker.cib import Document, Element, own_properties
+from kvmha.tools.pacemaker import guest_definitions
+from kvmha.tools.pacemaker.cib import Element, own_properties
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 
@@ -31,14 +32,14 @@ class Restoration(Record):
     """By guest, why it has no definition, or does not run."""
 
 
-def list_revisions(host: Host, live: Document, name: str, warn: Callable[[str], None]) -> tuple[StoredDefinition, ...]:
+def list_revisions(live: LiveCluster, name: str, warn: Callable[[str], None]) -> tuple[StoredDefinition, ...]:
     """Return the definitions of a guest, the newest first; also of one that was removed."""
     resource = live.records.resource(name)
     domain = name if resource is None else overview.domain_name(resource)
     kept = change.read_definitions(live.root).get(domain)
-    revisions = open_history(host, live, safety.query_status(host), name, warn).revisions(domain, kept)
+    revisions = open_history(live, name, warn).revisions(domain, kept)
     if not revisions:
-        change.read_kept_definition(live, name)
+        change.read_kept_definition(live.document, name)
     return revisions
 
 
@@ -46,8 +47,8 @@ def undo_change(host: Host, name: str, revision: int | None, options: ChangeOpti
     """Give a guest an earlier definition again, by default the one before. Raises UserError, CommandError."""
     details = "" if revision is None else f"--revision {revision}"
     with claim_guests(host, options, name, kind=CONTROL, details=details) as (operation, store):
-        current = change.read_kept_definition(store.live, name)
-        revisions = list_revisions(host, store.live, name, options.warn)
+        current = change.read_kept_definition(store.live.document, name)
+        revisions = list_revisions(store.live, name, options.warn)
         followed = [each.replace(xml=old_configurations.follow_disks(revisions, each)) for each in revisions]
         followed = [each.replace(xml=renamed_definition.follow_rename(each.xml, current.xml)) for each in followed]
         followed = [each.replace(xml=moved_definition.follow_genid(each.xml, current.xml)) for each in followed]
@@ -68,7 +69,7 @@ def undo_change(host: Host, name: str, revision: int | None, options: ChangeOpti
 
 def restore_all(host: Host, options: ChangeOptions) -> Restoration:
     """Take back the definitions that guests need and the cluster has no more, and start the guests that are down."""
-    live = query_cluster(host)
+    live = LiveCluster(host).require()
     stored = _readable_definitions(live.root)
     guests = {
         guest.id: overview.domain_name(guest)
@@ -83,14 +84,14 @@ def restore_all(host: Host, options: ChangeOptions) -> Restoration:
     remedy = "the definitions are back; kvmha guest start starts a guest that is down"
     with claim_guests(host, options, *guests, kind=CONTROL, details="--all", remedy=remedy) as (operation, store):
         history = store.history(next(iter(guests)))
-        own = definition_copies.query(host, safety.own_node(host, store.status))
+        own = definition_copies.query(host, store.live.here)
         copies = [own, *history.read_other_copies()]
         known = _find_last_definitions(history, copies) | own.current
         newest = max(copies, key=lambda copy: _rank_records(copy, guests.values()))
         restored = {domain: known[domain] for domain in guests.values() if domain in known}
         if not restored:
             raise UserError("no node has readable definitions")
-        away = [node.name for node in store.status.nodes if node.kind == "member" and not node.is_online]
+        away = [node.name for node in store.live.status.nodes if node.kind == "member" and not node.is_online]
         if away and not restored.keys() <= own.current.keys():
             options.warn(f"{', '.join(away)}: offline, and may have later definitions")
 
@@ -100,14 +101,14 @@ def restore_all(host: Host, options: ChangeOptions) -> Restoration:
             own_properties.put_back(new, newest.lost_records)
 
         live = store.live
-        store.refuse(conflicts.find_objections(host, live.text, live.edited(edit).text, warn=options.report))
+        store.refuse(conflicts.find_objections(host, live.text, live.document.edited(edit).text, warn=options.report))
         errors = {
             name: "no earlier definition on any node" for name, domain in guests.items() if domain not in restored
         }
         if operation.proceed(by_transaction=True):
-            cib.apply_edit(host, edit)
+            live.edit(edit)
             for name in sorted(guests.keys() - errors.keys()):
-                seen = store.status.resource(name)
+                seen = store.live.status.resource(name)
                 reason = "" if seen is not None and seen.nodes else store.wait_for_start(name)[1]
                 errors |= {name: f"not running: {reason}"} if reason else {}
         operation.end(bool(errors))

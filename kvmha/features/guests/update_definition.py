@@ -7,12 +7,13 @@ import os
 import shlex
 from collections.abc import Mapping, Sequence
 
-from kvmha.actions.admission import definition, safety
+from kvmha.actions.admission import definition
 from kvmha.actions.command_frame.frame import SAME_COMMAND, Operation
 from kvmha.actions.guest_config import change, guest_processor
 from kvmha.actions.guest_config.change import GuestChange
-from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
 from kvmha.actions.guest_config.machine_fields import OF_LOGIN, join_units, parse_memory, parse_vcpus
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UNCHANGED, UserError
 from kvmha.features.guests import new_login, overview, resize
 from kvmha.features.guests.overview import GuestOverview
@@ -23,7 +24,6 @@ from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.files import GUEST_FILES
 from kvmha.tools.domain import addresses, boot_order, differences, editor, sizes
 from kvmha.tools.guest_images import virt_xml
-from kvmha.tools.pacemaker import cib
 
 SIZES = {"memory": (parse_memory, sizes.set_memory), "vcpu": (parse_vcpus, sizes.set_vcpus)}
 """Fields of a guest that are in its definition: how each is read, and how it is written there."""
@@ -60,7 +60,7 @@ def store_definition(
     reason = ""
     planned = change.plan_update(
         host,
-        store.live,
+        store.live.document,
         store.described,
         name,
         xml,
@@ -92,8 +92,7 @@ def _report_changes(planned: GuestChange, options: ChangeOptions) -> None:
 
 
 def _query_update(host: Host, name: str, *, is_changed: bool) -> Update:
-    guest = overview.query_guest(host, cib.query_document(host), safety.query_status(host), name)
-    return Update(guest=guest, is_changed=is_changed)
+    return Update(guest=overview.query_guest(LiveCluster(host), name), is_changed=is_changed)
 
 
 def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOptions) -> Update:
@@ -121,7 +120,7 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
     # Values may be passwords.
     details = " ".join((*(field for _assignment, field, _value in pairs), *virt_options[:1])).partition("=")[0]
     with claim_guests(host, options, name, kind=CONTROL, details=details) as (operation, store):
-        xml = set_sizes(name, change.read_kept_text(store.live, name), values)
+        xml = set_sizes(name, change.read_kept_text(store.live.document, name), values)
         xml = guest_processor.set_values(store, name, xml, processor, fields)
         xml = virt_xml.change(host, xml, virt_options) if virt_options else xml
         for order in (value for _assignment, field, value in pairs if field == BOOT):
@@ -133,8 +132,8 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
         live = store.live
         if operation.proceed():
             # What the cluster counts now: it may have been changed since.
-            live = cib.query_document(host)
-            xml = change.read_kept_text(live, name)
+            live = LiveCluster(host)
+            xml = change.read_kept_text(live.document, name)
         params = change.find_guest(live.records, name).params
         if not resize.grow_running(host, name, params, update.guest.node, xml, values, options):
             return update
@@ -171,7 +170,7 @@ def store_file(host: Host, name: str, path: str, options: ChangeOptions) -> Upda
 
 def edit_definition(host: Host, name: str, options: ChangeOptions) -> Update:
     """Have a person edit the definition, without a claim; the text is kept in a file if it cannot be stored."""
-    live = query_cluster(host)
+    live = LiveCluster(host).require().document
     kept = change.read_kept_definition(live, name)
     before = change.read_kept_text(live, name)
     if options.is_dry_run:

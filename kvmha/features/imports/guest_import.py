@@ -10,11 +10,12 @@ from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.guest_config import arrival_files, change, guest_fields, guest_processor, node_offers
 from kvmha.actions.guest_config.addition import Addition
 from kvmha.actions.guest_config.guest_networks import parse_networks
-from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
 from kvmha.actions.guest_config.pool_guest import refuse_known_guest
 from kvmha.actions.images import examination
 from kvmha.actions.sandbox import copy_group
 from kvmha.actions.sandbox.copy_lines import format_consoles, format_proof
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.imports import node_fit, source_disks, sources, trial_boot
 from kvmha.features.imports.imported_disks import ImportedGuest
@@ -70,7 +71,7 @@ def import_guest(host: Host, order: ImportOrder, options: ChangeOptions) -> Impo
         operation = stack.enter_context(
             operate(host, options.command, details=order.source, is_dry_run=options.is_dry_run)
         )
-        store = GuestStore(host, query_cluster(host), options)
+        store = GuestStore(LiveCluster(host).require(), options)
         with _refusing(hide_logins(order.source)):
             source = sources.open_source(
                 host, order.source, stack, lambda line: options.report(printable(f"{order.source}: {line}"))
@@ -151,7 +152,7 @@ class _Import:
             )
             self._options.report(f"{name}: exists already, made by the same command from the same source")
             return True
-        refuse_known_guest(self._host, live, name)
+        refuse_known_guest(self._host, live.document, name)
         return False
 
     def _note_order(self, stamp: str, *, has_passed: bool) -> None:

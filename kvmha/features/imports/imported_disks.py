@@ -19,6 +19,7 @@ from kvmha.actions.guest_config.change import GuestChange
 from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest
 from kvmha.actions.images import examination
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.imports import source_disks
 from kvmha.features.imports.source_disks import SourceDisk
 from kvmha.host import CommandError, Host, ending_with_us
@@ -30,7 +31,6 @@ from kvmha.storage import copier, layers
 from kvmha.tools.domain import new_machine
 from kvmha.tools.domain.disks import read_disk
 from kvmha.tools.guest_images import virt_v2v
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element
 from kvmha.tools.qemu.qemu_block import BlockAccess
 
@@ -162,7 +162,7 @@ class ImportedGuest(PoolGuest):
             for disk in disks:
                 self.pools.edit(root, disk, origin=self._prefix + step)
 
-        cib.apply_edit(self.host, edit)
+        LiveCluster(self.host).edit(edit)
         self.disks = tuple(self.pools.disks[disk.name] for disk in self.disks)
 
     def convert(self) -> None:

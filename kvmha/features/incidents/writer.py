@@ -14,6 +14,7 @@ from kvmha.actions.status.cluster_status import gather_status
 from kvmha.alert import Alert
 from kvmha.cluster.state import cluster_source, fence_trials
 from kvmha.cluster.state.cluster_source import ClusterFiles
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.incidents import analysis, page, store
 from kvmha.features.incidents.analysis import Evidence
@@ -27,7 +28,7 @@ from kvmha.policy.protection import WELL
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.files import INCIDENTS_LOCK
 from kvmha.tools.corosync import corosync_conf
-from kvmha.tools.pacemaker import crm_mon, crm_simulate
+from kvmha.tools.pacemaker import crm_simulate
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.systemd import cluster_log
 from kvmha.tools.systemd.cluster_log import ClusterEvent
@@ -49,7 +50,6 @@ EARLIER_S = 900.0
 MAX_WAIT_S = 3600.0
 """How long a fencing that is under way is waited for."""
 
-QUERY_TIMEOUT_S = 30.0
 SHARE_TIMEOUT_S = 30.0
 SHARED_S = 7 * 86_400.0
 """How long a node that was away is given a report that it has missed."""
@@ -73,7 +73,7 @@ def write_due_reports(host: Host) -> tuple[Incident, ...]:
     lock = host.lock(INCIDENTS_LOCK.path, timeout=0.0)
     deadline = host.now() + MAX_WAIT_S
     while lock is not None:
-        status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S)
+        status = LiveCluster(host).find_status()
         if status is None or not _is_coordinator(host, status):
             break
         now = host.wall_clock()
@@ -102,7 +102,7 @@ def write_due_reports(host: Host) -> tuple[Incident, ...]:
 
 def list_unreported(host: Host) -> tuple[str, ...]:
     """Return the nodes and resources on which ``write_due_reports`` would report; nothing is changed."""
-    status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S)
+    status = LiveCluster(host).find_status()
     if status is None or not _is_coordinator(host, status):
         return ()
     return tuple(dict.fromkeys(event.subject for event in _read_unreported(host, (), host.wall_clock())[1]))

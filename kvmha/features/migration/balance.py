@@ -14,6 +14,7 @@ from functools import partial
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.cluster.state import update_record
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.migration.migrate import (
@@ -74,7 +75,7 @@ class Balance:
         with operate(self.host, "balance", is_dry_run=self.is_dry_run) as operation:
             context = self._query_free_cluster()
             if not self.is_dry_run:
-                operation.hold_lock("balance", _list_online(context), "another kvmha balance runs")
+                operation.hold_lock("balance", context.list_online(), "another kvmha balance runs")
             self._measure(context, GLANCE_S)
             for move, objection in balance.plan_home_moves(self._read_situation(), self.loads):
                 if objection:
@@ -124,7 +125,7 @@ class Balance:
         if not self.is_dry_run:
             # Before the move, so that one counts that fails, or whose command is killed.
             text = json.dumps(plain(read_situation(context).remember(move)), separators=(",", ":"))
-            cib.apply_edit(self.host, lambda root: own_properties.write(root, PROPERTY, {PROPERTY: text}))
+            LiveCluster(self.host).edit(lambda root: own_properties.write(root, PROPERTY, {PROPERTY: text}))
             result = run_migration(context, guest, plan, self.reporter, compares_performance=False)
             self.reporter.move_over(result.move)
         self.moves.append((move, result))
@@ -137,7 +138,7 @@ class Balance:
     def _measure(self, context: MigrationContext, seconds: float) -> Mapping[str, NodeLoad]:
         """Return the load of the nodes in use, without those for which libvirt does not count all of it."""
         in_standby = {node.name for node in context.status.nodes if node.is_standby}
-        nodes = [node for node in _list_online(context) if node not in in_standby]
+        nodes = [node for node in context.list_online() if node not in in_standby]
         by_node = {node: context.guests_on(node) for node in nodes}
         guests = [guest for node in nodes for guest in by_node[node]]
         before = {guest.name: _read_counters(guest) for guest in guests}
@@ -174,7 +175,7 @@ class Balance:
     def _query_free_cluster(self) -> MigrationContext:
         """Do the same, and refuse as well if any node runs a drill or an update, or cannot be asked."""
         context = self._query_cluster()
-        nodes = _list_online(context)
+        nodes = context.list_online()
         answers = zip(nodes, run_parallel(*(partial(query_readiness, context.access, node) for node in nodes)))
         _refuse(
             [
@@ -193,20 +194,16 @@ def _refuse(errors: Sequence[str]) -> None:
         raise UserError(f"not balanced: {'; '.join(errors)}")
 
 
-def _list_online(context: MigrationContext) -> list[str]:
-    return [node.name for node in context.status.nodes if node.is_online and node.kind in ("", "member")]
-
-
 def cluster_errors(context: MigrationContext) -> list[str]:
     """Return what, in the configuration and the status of a cluster, forbids all moves. Raises UserError."""
     nodes = context.status.nodes
-    update = update_record.read(context.cib)
+    update = update_record.read(context.records)
     errors = [] if context.status.is_quorate else ["the cluster has no quorum"]
-    if cib.is_true(context.cib.properties.get("maintenance-mode", "")):
+    if cib.is_true(context.records.properties.get("maintenance-mode", "")):
         errors.append("the cluster is in maintenance")
     errors += [f"{node.name} is in maintenance" for node in nodes if node.is_maintenance]
     errors += [f"{node.name} is to be fenced" for node in nodes if node.is_unclean]
-    if update is not None and (update.state == update_run.RUNNING or update_record.find_updated_node(context.cib)):
+    if update is not None and (update.state == update_run.RUNNING or update_record.find_updated_node(context.records)):
         errors.append(with_remedy("an update is under way", advise("kvmha update status", "shows it")))
     return errors
 
@@ -214,7 +211,7 @@ def cluster_errors(context: MigrationContext) -> list[str]:
 def read_situation(context: MigrationContext) -> Situation:
     """Return the guests that run, and the earlier moves. Raises UserError if these cannot be parsed."""
     try:
-        text = own_properties.read(context.cib, PROPERTY).get(PROPERTY, "[]")
+        text = own_properties.read(context.records, PROPERTY).get(PROPERTY, "[]")
         past = tuple(from_plain(Move, values) for values in json.loads(text))
     except (ValueError, TypeError) as error:
         raise UserError(
@@ -230,7 +227,7 @@ def read_situation(context: MigrationContext) -> Situation:
             prefers=_find_preferred(context, guest.name, node),
             arrived_at=arrivals.get((guest.name, node), 0),
         )
-        for node in _list_online(context)
+        for node in context.list_online()
         for guest in context.guests_on(node)
     )
     return Situation(guests=guests, past=past, now=context.host.wall_clock())
@@ -238,7 +235,7 @@ def read_situation(context: MigrationContext) -> Situation:
 
 def _find_preferred(context: MigrationContext, guest: str, node: str) -> str:
     """Return the node of a guest's highest positive location constraint; among equals ``node``, where it runs."""
-    locations = [each for each in context.cib.locations if each.resource == guest and each.node]
+    locations = [each for each in context.records.locations if each.resource == guest and each.node]
     ranks = [(parse_score(each.score) or 0, each.node == node, each.node) for each in locations]
     return max((rank for rank in ranks if rank[0] > 0), default=(0, False, ""))[2]
 

@@ -5,10 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from kvmha.actions.guest_config.blocked_guest import find_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.nodes import own_name
-from kvmha.nodes.access import NodeAccess
 from kvmha.ocf.spec import parse_params
 from kvmha.policy import guest_state
 from kvmha.policy.cluster_snapshot import INFINITY, parse_score
@@ -21,16 +20,15 @@ from kvmha.resources.virtual_domain.params import PARAMS
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.libvirt import Libvirt, LibvirtError
 from kvmha.tools.linux import proc_stat
-from kvmha.tools.pacemaker import cib, crm_mon, guest_definitions
+from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import own_properties
-from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.qemu import qemu_process
 
 CONTAINER_AGENTS = ("ocf:heartbeat:podman", "ocf:heartbeat:docker")
 
 QUERY_TIMEOUT_S = 30.0
-"""Seconds for the cluster to answer, and for all questions to one hypervisor."""
+"""Seconds for all questions to one hypervisor."""
 
 STEAL_TIMEOUT_S = 8.0
 """Seconds to measure the steal time of another node."""
@@ -43,13 +41,13 @@ class GuestResource:
         self.name = name
         self.host = context.host
         self._context = context
-        resource = context.cib.resource(name)
+        resource = context.records.resource(name)
         if resource is not None and (resource.kind == "bundle" or resource.agent in CONTAINER_AGENTS):
             remedy = advise(f"pcs resource move {name}", "stops it") + ", and starts it on another node"
             raise UserError(about(name, "a container cannot migrate while it runs: Pacemaker only restarts it"), remedy)
-        if resource is None or resource.kind != "primitive" or context.cib.effective(resource).agent != GUEST_AGENT:
+        if resource is None or resource.kind != "primitive" or context.records.effective(resource).agent != GUEST_AGENT:
             raise UserError(f"no such guest: {name or repr(name)} ({context.guest_list()})")
-        self.resource = context.cib.effective(resource)
+        self.resource = context.records.effective(resource)
         self._params, _errors = parse_params(PARAMS, dict(self.resource.params))
         status = context.status.resource(name)
         self.listed_nodes = status.nodes if status is not None else ()
@@ -90,7 +88,7 @@ class GuestResource:
     def required_resources(self) -> tuple[str, ...]:
         """The resources that it must run with, such as the clone of its disk."""
         colocations = [
-            each for each in self._context.cib.colocations if each.resource == self.name and not each.is_on_any_node
+            each for each in self._context.records.colocations if each.resource == self.name and not each.is_on_any_node
         ]
         return tuple(colocation.with_resource for colocation in colocations if (parse_score(colocation.score) or 0) > 0)
 
@@ -98,8 +96,8 @@ class GuestResource:
     def is_pinned(self) -> bool:
         """Tell whether a resource-stickiness of INFINITY keeps it, or a required resource, on its node."""
         resources = [
-            self._context.cib.effective(primitive)
-            for primitive in self._context.cib.primitives()
+            self._context.records.effective(primitive)
+            for primitive in self._context.records.primitives()
             if primitive.id in self.required_resources
         ]
         return any(
@@ -112,7 +110,7 @@ class GuestResource:
         """The constraint that keeps it on its node with INFINITY, as ``pcs resource move`` leaves one; or empty."""
         constraints = [
             location.id
-            for location in self._context.cib.locations
+            for location in self._context.records.locations
             if location.resource == self.name
             and location.node in self.nodes
             and (parse_score(location.score) or 0) >= INFINITY
@@ -165,7 +163,7 @@ class GuestResource:
         """Return the definition that the cluster keeps, or the file on this node; empty if it cannot be read."""
         try:
             if self.param("definition"):
-                properties = own_properties.read(self._context.cib, guest_definitions.PROPERTY)
+                properties = own_properties.read(self._context.records, guest_definitions.PROPERTY)
                 stored = guest_definitions.from_properties(properties).get(self.identity.name)
                 return stored.xml if stored is not None else ""
             return self.host.read_user_text(str(self.param("config")))
@@ -173,7 +171,7 @@ class GuestResource:
             return ""
 
     def _operation_field(self, name: str, field: str) -> str:
-        operation = self._context.cib.operation(self.resource, name)
+        operation = self._context.records.operation(self.resource, name)
         return str(getattr(operation, field)) if operation is not None else ""
 
     def _read_identity(self) -> GuestIdentity:
@@ -188,28 +186,19 @@ class GuestResource:
             raise UserError(about(self.name, f"definition {path} cannot be read on this node: {error}")) from None
 
 
-class MigrationContext:
-    """The configuration and the status of the cluster; a node's libvirt is queried when it is needed."""
+class MigrationContext(LiveCluster):
+    """The running cluster with its guests, and how they are to move; a node's libvirt is queried when it is needed."""
 
     def __init__(self, host: Host, *, is_dry_run: bool = False) -> None:
-        self.host = host
+        super().__init__(host)
+        self.read()
         self.is_dry_run = is_dry_run
         """No decision is written to the journal."""
-        self.document = cib.query_document(host, timeout=QUERY_TIMEOUT_S)
-        self.cib = self.document.records
-        self.here = own_name(host, (node.name for node in self.cib.nodes))
-        self.access = NodeAccess(host, self.here)
-        self.status = crm_mon.require(host, timeout=QUERY_TIMEOUT_S)
         self.measures_path = False
         """Measure the speed of the path by sending data."""
         self.copies_disks = False
         """The guest's disks are to be copied to the target."""
         self._steal_percents: dict[str, float | None] = {}
-
-    def refresh(self) -> ClusterStatus:
-        """Query nodes and resources again. Raises CommandError if the cluster does not answer at the moment."""
-        self.status = crm_mon.query_again(self.host, timeout=QUERY_TIMEOUT_S)
-        return self.status
 
     @property
     def nodes(self) -> tuple[str, ...]:
@@ -218,7 +207,7 @@ class MigrationContext:
 
     def guest_list(self) -> str:
         """Return the names of the guests, for a message."""
-        names = sorted(r.id for r in self.cib.primitives() if self.cib.effective(r).agent == GUEST_AGENT)
+        names = sorted(r.id for r in self.records.primitives() if self.records.effective(r).agent == GUEST_AGENT)
         return f"guests: {', '.join(names)}" if names else f"no resource has the agent {GUEST_AGENT}"
 
     def guest(self, name: str) -> GuestResource:
@@ -227,7 +216,7 @@ class MigrationContext:
 
     def guests_on(self, node: str) -> tuple[GuestResource, ...]:
         """Return the guests that a node runs, by name."""
-        names = [r.id for r in self.cib.primitives() if self.cib.effective(r).agent == GUEST_AGENT]
+        names = [r.id for r in self.records.primitives() if self.records.effective(r).agent == GUEST_AGENT]
         statuses = [self.status.resource(name) for name in sorted(names)]
         listed = (self.guest(status.name) for status in statuses if status is not None and node in status.nodes)
         return tuple(guest for guest in listed if node in guest.nodes)

@@ -13,6 +13,7 @@ from collections.abc import Callable
 
 from kvmha import dates
 from kvmha.actions.command_frame import guest_watch
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.host import CommandError
@@ -112,7 +113,7 @@ class DiskCopy:
                 self._write_state()
                 self._keep_stopped()
                 self._wait_for_stop()
-                watch = guest_watch.RunWatch(cib.query_document(self.host).root, self.guest.name)
+                watch = guest_watch.RunWatch(LiveCluster(self.host).root, self.guest.name)
                 for file in self.files:
                     self._copy_file(file)
                 self._check_still_stopped(watch)
@@ -145,15 +146,13 @@ class DiskCopy:
                 raise error
             move_constraint.hold(root, self.guest.name, self.source, until=int(self._held_until + HOLD_INTERVAL_S))
 
-        cib.apply_edit(self.host, extend)
+        self.context.edit(extend)
 
     # -------------------------------------------------------------------- steps
 
     def _keep_stopped(self) -> None:
         expires_at = node_clocks.read_latest(self.host) + HOLD_S
-        cib.apply_edit(
-            self.host, lambda root: move_constraint.hold(root, self.guest.name, self.source, until=int(expires_at))
-        )
+        self.context.edit(lambda root: move_constraint.hold(root, self.guest.name, self.source, until=int(expires_at)))
         self._held_until = expires_at
         self._extended_at = self.host.now()
 
@@ -165,14 +164,14 @@ class DiskCopy:
             raise DiskCopyError(about(name, "the cluster has not stopped it, so its disks are not copied"))
 
     def _is_guest_stopped(self) -> bool:
-        status = self.context.refresh().resource(self.guest.name)
+        status = self.context.refresh_status().resource(self.guest.name)
         if status is not None and (status.nodes or status.pending):
             return False
         domain = self._source_libvirt.domain(self.guest.identity)
         return domain is None or not domain.is_active
 
     def _check_still_stopped(self, watch: guest_watch.RunWatch) -> None:
-        if not self._is_guest_stopped() or watch.has_run(cib.query_document(self.host).root):
+        if not self._is_guest_stopped() or watch.has_run(LiveCluster(self.host).root):
             raise DiskCopyError(about(self.guest.name, "was started while its disks were copied"))
 
     def _copy_file(self, file: DiskFile) -> None:
@@ -283,7 +282,7 @@ class DiskCopy:
             if self._is_recovery:
                 # The cluster may have tried to start it meanwhile, and failed.
                 crm_resource.refresh(self.host, self.guest.name, node=self.source, timeout=REFRESH_TIMEOUT_S)
-            cib.apply_edit(self.host, lambda root: move_constraint.remove(root, self.guest.name))
+            self.context.edit(lambda root: move_constraint.remove(root, self.guest.name))
             self.remove_state()
             messages.append(self._wait_for_start())
         except CommandError as error:
@@ -308,7 +307,7 @@ class DiskCopy:
         return f"{self.guest.name}: not running on {self.source} yet"
 
     def _timeout_s(self, name: str) -> float:
-        operation = self.context.cib.operation(self.guest.resource, name)
+        operation = self.context.records.operation(self.guest.resource, name)
         timeout_ms = cib.parse_timeout_ms(operation.timeout) if operation is not None else None
         return (timeout_ms or 20_000) / 1000 + CLUSTER_DELAY_S
 
@@ -319,7 +318,7 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
     Raises UserError if that is not possible from this node, or ``may_change`` is not set.
     """
     state = disk_copy_state.read(context.host, name)
-    root = cib.query_document(context.host).root
+    root = LiveCluster(context.host).root
     holding_node = move_constraint.held_node(root, name)
     nodes = context.guest(name).nodes
     if holding_node and not nodes and holding_node != context.here:
@@ -359,7 +358,7 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
     report(f"{name}: an earlier migration with its disks was interrupted, reverting it")
     message = DiskCopy.for_recovery(context, context.guest(name), state, report=report).revert()
     report(message.lstrip("; "))
-    context.refresh()
+    context.refresh_status()
     return True
 
 

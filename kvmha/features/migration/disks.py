@@ -191,7 +191,7 @@ def disks_on_local_file_systems(context: MigrationContext, xml: str) -> dict[str
 def list_up_to_date(context: MigrationContext) -> list[ReplicaScore]:
     """Return the replicas that are up to date on the nodes that are online, by their promotion scores."""
     attributes = {node.name: node.attributes for node in context.status.nodes if node.is_online}
-    return [replica for replica in replica_scores(context.cib, attributes) if replica.is_up_to_date]
+    return [replica for replica in replica_scores(context.records, attributes) if replica.is_up_to_date]
 
 
 def gather_drbd_disks(
@@ -214,15 +214,15 @@ def gather_drbd_disks(
 def list_doubts(context: MigrationContext, guest: str) -> tuple[str, ...]:
     """Return why the replicas of a guest's disks may not have the same data. Raises UserError."""
     names = sorted(set(_drbd_resources(context, guest)))
-    doubts = replica_doubts.find(context.cib) if names else {}
+    doubts = replica_doubts.find(context.records) if names else {}
     return tuple(doubts[name] for name in names if name in doubts)
 
 
 def _drbd_resources(context: MigrationContext, guest: str) -> Iterator[str]:
     """Yield the DRBD resources that a guest runs with, by DRBD's names."""
-    colocated = {pair.with_resource for pair in context.cib.colocations if pair.resource == guest}
-    for resource in context.cib.primitives():
-        effective = context.cib.effective(resource)
+    colocated = {pair.with_resource for pair in context.records.colocations if pair.resource == guest}
+    for resource in context.records.primitives():
+        effective = context.records.effective(resource)
         if effective.agent in DRBD_AGENTS and {resource.id, resource.parent} & colocated:
             yield effective.params.get("drbd_resource", "")
 

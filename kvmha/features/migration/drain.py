@@ -15,6 +15,7 @@ from kvmha.actions.pools import waiting_writes
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.resource_ids import drbd_device_id
 from kvmha.cluster.state import update_record
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.node_domains import NodeDomains
 from kvmha.errors import UserError, advise_again
 from kvmha.features.migration import disks, placement_check
@@ -34,7 +35,7 @@ from kvmha.policy.replica import INCONSISTENT, Replica
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools import drbd
-from kvmha.tools.pacemaker import cib, crm_attribute, crm_resource
+from kvmha.tools.pacemaker import cib, crm_attribute
 
 DEFAULT_PARALLEL_MOVES = 2
 """Moves at a time where the cluster's migration-limit says nothing."""
@@ -102,15 +103,15 @@ def claim_node(
 def _list_users(context: MigrationContext, node: str) -> list[str]:
     """Return the guests that run on a node, and the stopped ones whose disks a command may promote there."""
     running = {each.name for each in context.status.resources if each.nodes}
-    stopped = (each for each in context.cib.primitives() if each.id not in running)
-    users = {each.id for each in stopped if primary_role.list_named(context.cib.effective(each))}
+    stopped = (each for each in context.records.primitives() if each.id not in running)
+    users = {each.id for each in stopped if primary_role.list_named(context.records.effective(each))}
     return sorted(users | {guest.name for guest in context.guests_on(node)})
 
 
 def _list_new_guests(context: MigrationContext, node: str) -> list[str]:
     """Return the guests that commands on a node are making: their copy or first boot has disks open there."""
     own = (claim for claim in claims.query(context.access) if (claim.node, claim.kind) == (node, CHANGE))
-    return sorted({name for claim in own for name in claim.guests if context.cib.resource(name) is None})
+    return sorted({name for claim in own for name in claim.guests if context.records.resource(name) is None})
 
 
 def plan_drain(
@@ -132,7 +133,7 @@ def plan_drain(
     if status is None or not status.is_online:
         raise UserError(about(node, "offline, nothing to drain"))
     if status.is_standby:
-        is_updated = update_record.find_updated_node(context.cib) == node
+        is_updated = update_record.find_updated_node(context.records) == node
         remedy = (
             advise("kvmha update status", "shows how far its update is")
             if is_updated
@@ -160,7 +161,7 @@ def plan_drain(
                 guest, views, predictions, dirty_mib_s=dirty_rates.get(guest.name), is_recorded=not context.is_dry_run
             )
         )
-    limit = context.cib.properties.get("migration-limit", "")
+    limit = context.records.properties.get("migration-limit", "")
     inputs: dict[str, Any] = {
         "movers": tuple(drain_guests),
         "free_mib": free_mib,
@@ -202,7 +203,7 @@ def _plan_shutdown(context: MigrationContext, name: str, node: str) -> GuestShut
 def name_other_domains(context: MigrationContext, node: str, warn: Callable[[str], None]) -> tuple[str, ...]:
     """Warn of each domain of a node that the cluster does not run, and so does not move; return their names."""
     try:
-        names = NodeDomains().list_others(context.host, context.cib, context.status, node)
+        names = NodeDomains().list_others(context.host, context.records, context.status, node)
     except CommandError as error:
         warn(f"{node}: not known whether domains outside the cluster run there: {error}")
         return ()
@@ -267,10 +268,10 @@ def _find_kept_replicas(context: MigrationContext, node: str) -> Iterator[str]:
     """Yield the guests of other nodes that keep replicas up here: none stops before its guest can stop."""
     here = {each.name.partition(":")[0] for each in context.status.resources if node in each.nodes}
     for seen in context.status.resources:
-        resource = context.cib.resource(seen.name)
+        resource = context.records.resource(seen.name)
         if resource is None or not seen.nodes or (seen.is_managed and not seen.is_blocked) or node in seen.nodes:
             continue
-        disks = primary_role.list_named(context.cib.effective(resource))
+        disks = primary_role.list_named(context.records.effective(resource))
         if kept := [disk for disk in disks if drbd_device_id(disk) in here]:
             state = (
                 with_remedy("blocked", advise(f"kvmha guest start {seen.name}", "ends that"))
@@ -371,7 +372,7 @@ class Drain:
 
     def remaining_resources(self) -> list[str]:
         """Return what runs on the node, or has something pending there."""
-        status = self.context.refresh()
+        status = self.context.refresh_status()
         return sorted(
             {resource.name for resource in status.resources if self.node in resource.nodes or resource.pending}
         )
@@ -428,7 +429,7 @@ class Drain:
         self.is_in_standby = True
         running_command.note_change()
         self.host.run(*crm_attribute.standby_argv(self.node, is_on=True), timeout=STANDBY_TIMEOUT_S)
-        crm_resource.wait_idle(self.host, timeout=EMPTY_TIMEOUT_S)
+        LiveCluster(self.host).wait_until_idle(timeout=EMPTY_TIMEOUT_S)
 
     def _abort(self) -> None:
         if self.is_in_standby:
@@ -452,7 +453,7 @@ def _wait_for_leaving_guests(context: MigrationContext, say: Callable[[str], Non
         return
     say(f"waiting until the cluster has moved {leaving}")
     try:
-        crm_resource.wait_idle(context.host, timeout=EMPTY_TIMEOUT_S)
+        LiveCluster(context.host).wait_until_idle(timeout=EMPTY_TIMEOUT_S)
     except CommandError:
         raise UserError(
             about(leaving, f"still being moved after {EMPTY_TIMEOUT_S:.0f} s (run this again later)")
@@ -465,7 +466,7 @@ def undrain(context: MigrationContext, node: str, say: Callable[[str], None] = s
     A dry run makes the check, and returns what runs there now. Raises UserError for a node that is not in standby.
     """
     # Right after a boot: crm_mon shows no standby of a node without a state, and a change could be lost.
-    nodes = cib.parse(cib.query_joined(context.host, timeout=STANDBY_TIMEOUT_S)).nodes
+    nodes = LiveCluster(context.host).wait_until_joined().records.nodes
     is_configured = any(member.name == node and cib.is_true(member.attributes.get("standby", "")) for member in nodes)
     status = context.status.node(node)
     if status is not None and not status.is_standby and not is_configured:
@@ -474,7 +475,7 @@ def undrain(context: MigrationContext, node: str, say: Callable[[str], None] = s
         if operation.proceed():
             _wait_for_leaving_guests(context, say)
             context.host.run(*crm_attribute.standby_argv(node, is_on=False), timeout=STANDBY_TIMEOUT_S)
-            crm_resource.wait_idle(context.host, timeout=EMPTY_TIMEOUT_S)
-    configuration = cib.query_document(context.host).records
-    running = [resource.name for resource in context.refresh().resources if node in resource.nodes]
+            LiveCluster(context.host).wait_until_idle(timeout=EMPTY_TIMEOUT_S)
+    configuration = LiveCluster(context.host).records
+    running = [resource.name for resource in context.refresh_status().resources if node in resource.nodes]
     return tuple(sorted(name for name in running if configuration.resource(name)))

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
@@ -16,7 +17,7 @@ from kvmha.record import Record
 from kvmha.remedy import parse_subject, without_subject
 from kvmha.resources.virtual_domain import migration_history, started_domains
 from kvmha.tools.libvirt import Libvirt, LibvirtError, Progress
-from kvmha.tools.pacemaker import cib, node_clocks, probes, rest
+from kvmha.tools.pacemaker import cib, node_clocks, probes
 from kvmha.tools.pacemaker.cib import Element, disk_records, move_constraint, node_status, stale_history
 
 if TYPE_CHECKING:
@@ -98,7 +99,7 @@ def add_move_constraint(
 
 def _timeout_s(context: MigrationContext, guest: GuestResource, *, is_cold: bool) -> float:
     names = ("stop", "start") if is_cold else ("migrate_to", "migrate_from", "stop")
-    operations = [context.cib.operation(guest.resource, name) for name in names]
+    operations = [context.records.operation(guest.resource, name) for name in names]
     timeouts_ms = [
         cib.parse_timeout_ms(operation.timeout) if operation is not None else None for operation in operations
     ]
@@ -147,16 +148,16 @@ class PacemakerMove:
 
     def start(self) -> None:
         """Add the move constraint to the cluster's configuration. Raises CommandError."""
-        constrained = move_constraint.constrained_resources(cib.query_document(self.host).root)
+        constrained = move_constraint.constrained_resources(LiveCluster(self.host).root)
         if self.guest.name in constrained and not self.has_copied_disks and not self.guest.blocked_on:
             # A run that was killed has left it, perhaps with a failure that the cluster is kept from acting on.
             self._clear_failure()
         self._started_at = self.host.now()
-        root = cib.query_document(self.host).root
+        root = LiveCluster(self.host).root
         failures = move_constraint.failed_operations(root, self.guest.name)
         self._earlier_failures = frozenset((failure.node, failure.call) for failure in failures)
         self._earlier_starts = self._list_starts(root)
-        cib.apply_edit(self.host, self._order_move)
+        self.context.edit(self._order_move)
         self.state = MOVING
         if self.guest.blocked_on:
             BlockedGuest(self.host, self.context.document, self.guest.name, self.source).end_block()
@@ -221,7 +222,7 @@ class PacemakerMove:
         nodes = status.nodes if status is not None else ()
         is_busy = status is not None and bool(status.pending)
         try:
-            document = cib.query_document(self.host)
+            document = LiveCluster(self.host).document
         except CommandError:
             return self.check_timeout()
         root = document.root
@@ -410,7 +411,7 @@ class PacemakerMove:
                 move_constraint.add(root, self.guest.name, self.source, until=expires_at, settings=settings)
 
         try:
-            cib.apply_edit(self.host, order_return)
+            self.context.edit(order_return)
         except CommandError:
             self._is_returning = False
         if self._is_returning:
@@ -418,13 +419,13 @@ class PacemakerMove:
 
     def _is_on_target(self) -> bool:
         """Tell whether the guest runs or starts on the target now. Raises CommandError."""
-        status = self.context.refresh().resource(self.guest.name)
+        status = self.context.refresh_status().resource(self.guest.name)
         return status is not None and (self.target in status.nodes or status.pending == "Starting")
 
     def _may_return(self, document: cib.Document) -> bool:
         """Tell whether the cluster may still take the guest back, as its start on the target has crossed the abort."""
         try:
-            return self._is_returning and not rest.is_at_rest(self.host, document)
+            return self._is_returning and not LiveCluster(self.host, document).is_at_rest()
         except (CommandError, UserError):
             return True
 
@@ -435,17 +436,17 @@ class PacemakerMove:
         that the cluster would act on the failure. kvmha cluster watch ends it.
         """
         if self.reason and self.is_over:
-            cib.apply_edit(self.host, lambda root: move_constraint.zero_scores(root, self.guest.name))
+            self.context.edit(lambda root: move_constraint.zero_scores(root, self.guest.name))
             if self._would_migrate_again():
                 return
             self._clear_failure()
-        cib.apply_edit(self.host, lambda root: move_constraint.remove(root, self.guest.name))
+        self.context.edit(lambda root: move_constraint.remove(root, self.guest.name))
 
     def _would_migrate_again(self) -> bool:
         """Tell whether more than this move takes the guest from its node, such as a standby."""
         if self.state != STAYED:
             return False
-        live = cib.query_document(self.host)
+        live = LiveCluster(self.host).document
         source = find_source(live.root, self.context.status.resource(self.guest.name))
         return bool(source and BlockedGuest(self.host, live, self.guest.name, source).predict())
 

@@ -33,7 +33,7 @@ def predict_placement(context: MigrationContext, guest: GuestResource, target: s
         with crm_simulate.temporary_folder() as folder:
             transition = _simulate(context, cib.format_tree(root), folder)
             # Where a fence device runs makes no difference to anybody.
-            fences = (resource.id for resource in context.cib.primitives() if resource.agent.startswith(cib.STONITH))
+            fences = (each.id for each in context.records.primitives() if each.agent.startswith(cib.STONITH))
             expected = (guest.name, *guest.required_resources, *fences)
             also = tuple(
                 f"{change.action} {change.subject}"

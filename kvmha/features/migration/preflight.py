@@ -102,7 +102,7 @@ def record_preflight(
 
 def gather_preflight(context: MigrationContext, guest: GuestResource, target: str) -> PreflightContext:
     """Return all that the decision on a migration is made from. Raises UserError."""
-    primary_role.refuse_retired(context.cib)
+    primary_role.refuse_retired(context.records)
     source = guest.nodes[0] if len(guest.nodes) == 1 else ""
     xml, state = guest.read_definition()
     local_files = disks.disks_on_local_file_systems(context, xml) if source == context.here else {}
@@ -204,7 +204,7 @@ def _monitor_remark(context: MigrationContext, guest: GuestResource, source: str
 def _gather_nodes(context: MigrationContext, guest: GuestResource) -> tuple[ClusterNode, ...]:
     banned = {
         location.id: location.node
-        for location in context.cib.locations
+        for location in context.records.locations
         if location.resource == guest.name and location.node and location.score.lower() == "-infinity"
     }
     return tuple(

@@ -79,7 +79,7 @@ def wait_for_moves(
 
 def _update_states(context: MigrationContext, moves: Sequence[PacemakerMove]) -> None:
     try:
-        context.refresh()
+        context.refresh_status()
     except CommandError:
         # The cluster is busy, or elects; the next query shows more.
         for move in moves:
@@ -125,7 +125,7 @@ def abort_moves(context: MigrationContext, moves: Sequence[PacemakerMove], repor
     context.host.sleep(ABORT_INTERVAL)
     for _ in context.host.poll(timeout_s - ABORT_INTERVAL, ABORT_INTERVAL):
         try:
-            context.refresh()
+            context.refresh_status()
         except CommandError:
             # The cluster is busy, or elects.
             continue

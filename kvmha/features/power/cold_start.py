@@ -24,6 +24,7 @@ from functools import partial
 from kvmha.actions.command_frame.frame import UnfinishedError
 from kvmha.actions.guest_config import failures
 from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S, gather_live_snapshot
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.features.power import boot_wait, lone_replicas, lost_election, shutdown
 from kvmha.features.power.missing_nodes import ClusterNodes, NoDeviceAnswers
@@ -40,7 +41,7 @@ from kvmha.resources.drbd import late_resume
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_cmapctl, corosync_quorumtool
 from kvmha.tools.linux import run_space
-from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, stonith_admin
+from kvmha.tools.pacemaker import cib, crm_mon, stonith_admin
 from kvmha.tools.pacemaker.cib import guest_order
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.systemd import systemctl
@@ -327,16 +328,12 @@ class ColdStart:
     # ----------------------------------------------------------------- cluster
 
     def _query_status(self) -> ClusterStatus | None:
-        try:
-            return crm_mon.query(self._host, timeout=QUERY_TIMEOUT_S)
-        except CommandError:
-            return None
+        return LiveCluster(self._host).try_status()
 
-    def _wait_for(self, what: str, condition: Callable[[ClusterStatus], bool]) -> ClusterStatus:
-        for _ in self._host.poll(self._timeout, POLL_S):
-            status = self._query_status()
-            if status is not None and condition(status):
-                return status
+    def _wait_for(self, what: str, condition: Callable[[ClusterStatus], bool]) -> LiveCluster:
+        cluster = LiveCluster(self._host)
+        if cluster.wait_until(lambda live: live.try_status() and condition(live.status), self._timeout, POLL_S):
+            return cluster
         raise UserError(
             f"no {what} after {self._timeout:.0f} s", "see " + advise("kvmha status") + ", and " + advise("kvmha log")
         )
@@ -358,18 +355,18 @@ class ColdStart:
 
         Before the election too: with quorum the coordinator would fence them itself, which switches them on again.
         """
-        status = self._wait_for("answer of Pacemaker", lambda _: True)
+        status = self._wait_for("answer of Pacemaker", lambda _: True).status
         if joining := [node.name for node in status.nodes if node.is_pending and node.name in dead]:
             lost_election.end_wait(self._host, self._nodes, self._report, timeout=self._timeout)
             # A new controller has never seen them, and would leave them as joining.
             self._send_confirmations(joining, dead)
-            status = self._wait_for("end of the fencing", lambda now: not any(n.is_pending for n in now.nodes))
+            status = self._wait_for("end of the fencing", lambda now: not any(n.is_pending for n in now.nodes)).status
         if not _has_coordinator(status):
             self._host.sleep(JOIN_S)
             self._send_confirmations(dead, dead)
-            status = self._wait_for("coordinator", _has_coordinator)
+            status = self._wait_for("coordinator", _has_coordinator).status
             with contextlib.suppress(CommandError):
-                crm_resource.wait_idle(self._host, timeout=POLL_S)
+                LiveCluster(self._host).wait_until_idle(timeout=POLL_S)
             status = self._query_status() or status
         # With fencing off Pacemaker calls no node unclean, but the guests' agents still wait for the confirmation.
         lost = [node.name for node in status.nodes if node.is_unclean or not status.is_fencing_on]
@@ -417,7 +414,7 @@ class ColdStart:
                 return tuple(map(str, stopped))
             was_idle = False
             with contextlib.suppress(CommandFailed):
-                crm_resource.wait_idle(self._host, timeout=POLL_S)
+                LiveCluster(self._host).wait_until_idle(timeout=POLL_S)
                 was_idle = True
         raise UserError(
             f"the cluster is still busy after {self._timeout:.0f} s",
@@ -440,7 +437,7 @@ class ColdStart:
         if status is None or not status.is_quorate:
             return
         end = partial(shutdown.end_shutdown, nodes=[node.name for node in status.nodes if node.is_online])
-        live = cib.query_document(self._host)
+        live = LiveCluster(self._host).document
         if live.edited(end).text == cib.format_tree(live.root):
             return
         self._report(
@@ -448,18 +445,18 @@ class ColdStart:
         )
         if not self._is_dry_run:
             self._refuse_shutdown()
-            cib.apply_edit(self._host, end)
+            LiveCluster(self._host).edit(end)
             for node in self._nodes.find_members(self._nodes.query_votes()):
                 self._start_units(node, *AFTER_SHUTDOWN_UNITS)
 
     def _start_guests(self) -> tuple[str, ...]:
         """End what keeps guests stopped, and return what still does not run, with the reasons."""
-        status = self._wait_for("quorum", lambda status: status.is_quorate)
+        live = self._wait_for("quorum", lambda status: status.is_quorate)
+        status = live.status
         self._remove_hold()
-        live = cib.query_document(self._host)
         running = {resource.name for resource in status.resources if resource.nodes}
         idle = [name for name in guest_order.read_after(live.records) if name not in running]
-        for name in dict.fromkeys(failed for guest in idle for failed in failures.list_failed(live, status, guest)):
+        for name in dict.fromkeys(failed for guest in idle for failed in failures.list_failed(live, guest)):
             self._report(f"{name}: clearing its failures")
             failures.clear(self._host, name, timeout=self._timeout)
         if any(node.is_unclean and not node.is_online for node in status.nodes) and self._list_missing():

@@ -13,6 +13,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 
 from kvmha.cluster.facts.records import DRBD_AGENTS
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.power import shutdown
 from kvmha.features.power.joining_nodes import JoiningNodes
@@ -135,9 +136,9 @@ class NodeShutdown:
         try:
             if self._held:
                 edit = partial(shutdown_hold.hold, roles=self._held, now=node_clocks.read_latest(host))
-                cib.apply_edit(host, edit, timeout=QUERY_TIMEOUT_S)
+                LiveCluster(host).edit(edit, timeout=QUERY_TIMEOUT_S)
             elif not self._is_whole and self._is_quorate:
-                cib.apply_edit(host, self._write_drain, timeout=QUERY_TIMEOUT_S)
+                LiveCluster(host).edit(self._write_drain, timeout=QUERY_TIMEOUT_S)
         except (CommandError, UserError) as error:
             self._say(f"cannot {'hold the guests' if self._held else 'put this node in standby'}: {error}")
         with contextlib.suppress(OSError):

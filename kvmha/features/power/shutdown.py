@@ -13,6 +13,7 @@ from functools import partial
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.cluster_source import read_applied_description
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UNCHANGED, UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes import previous_release
@@ -203,16 +204,13 @@ def service_argv(request: ShutdownRequest) -> tuple[str, ...]:
 
 def query_status(host: Host) -> ClusterStatus | None:
     """Return what the cluster says; None if it does not answer."""
-    try:
-        return crm_mon.query(host, timeout=QUERY_TIMEOUT_S)
-    except CommandError:
-        return None
+    return LiveCluster(host, timeout=QUERY_TIMEOUT_S).try_status()
 
 
 def query_configuration(host: Host) -> cib.Cib | None:
     """Return the cluster's configuration; None if it does not answer."""
     try:
-        return cib.query_document(host, timeout=QUERY_TIMEOUT_S).records
+        return LiveCluster(host, timeout=QUERY_TIMEOUT_S).records
     except (CommandError, UserError):
         return None
 
@@ -222,7 +220,7 @@ def is_under_way(host: Host, status: ClusterStatus) -> bool:
     if not any(node.is_online and ATTRIBUTE in node.attributes for node in status.nodes):
         return False
     try:
-        return shutdown_hold.read_end(cib.query_document(host, timeout=QUERY_TIMEOUT_S).root) > host.wall_clock()
+        return shutdown_hold.read_end(LiveCluster(host, timeout=QUERY_TIMEOUT_S).root) > host.wall_clock()
     except (CommandError, UserError):
         return True
 
@@ -256,7 +254,7 @@ def finish_after_boot(host: Host, say: Callable[[str], None]) -> None:
                 say("the cluster is still shutting down, so this node shuts down again")
                 host.run(*service_argv(request.replace(drains=False, others=())), timeout=60.0)
                 return
-            cib.apply_edit(host, partial(end_shutdown, nodes=(here,)))
+            LiveCluster(host).edit(partial(end_shutdown, nodes=(here,)))
             # An earlier version has noted this in the mark alone.
             if request.ends_standby:
                 host.run(*crm_attribute.standby_argv(here, is_on=False), timeout=60.0)

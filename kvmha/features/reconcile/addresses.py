@@ -12,6 +12,7 @@ from kvmha.actions.admission import device_addresses, safety
 from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config.change import read_definitions
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
 from kvmha.nodes.lock import HeldError
@@ -19,7 +20,6 @@ from kvmha.policy.claims import CONTROL
 from kvmha.tools.domain import addresses, parse_identity
 from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.cib import Element, definition_changes
-from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 
 
 def record_addresses(context: MigrationContext, say: Callable[[str], None]) -> bool:
@@ -39,7 +39,7 @@ def record_addresses(context: MigrationContext, say: Callable[[str], None]) -> b
     try:
         with operate(host, "cluster watch", *names, kind=CONTROL, details="addresses", is_background=True) as operation:
             operation.drop_task()
-            is_done = apply_when_quiet(host, functools.partial(_record, host, names))
+            is_done = LiveCluster(host).edit_when_quiet(functools.partial(_record, host, names))
     except HeldError:
         return False
     if is_done:

@@ -10,13 +10,12 @@ from kvmha.ocf import state_file
 from kvmha.policy import service_check
 from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import Element, own_properties
-from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 from kvmha.tools.qemu import qemu_process
 
 
 def record_answers(context: MigrationContext) -> bool:
     """Record those of this node's guests; tell whether nothing is left to do. Raises CommandError, UserError."""
-    recorded = own_properties.read(context.cib, service_check.ANSWERED_BLOCK)
+    recorded = own_properties.read(context.records, service_check.ANSWERED_BLOCK)
     guests = context.guests_on(context.here)
     answered = {
         service_check.ANSWERED_PROPERTY + guest.name: digest
@@ -31,7 +30,7 @@ def record_answers(context: MigrationContext) -> bool:
         if root.get("epoch") == context.document.root.get("epoch"):
             own_properties.write(root, service_check.ANSWERED_BLOCK, {**recorded, **answered})
 
-    return apply_when_quiet(context.host, edit)
+    return context.edit_when_quiet(edit)
 
 
 def _read_answered(guest: GuestResource) -> str:

@@ -45,7 +45,7 @@ def _is_monitor(operation: cib.Operation) -> bool:
 
 
 def _run_monitor(context: MigrationContext, guest: GuestResource, operation: cib.Operation) -> str:
-    timeout = operation.timeout or context.cib.operation_defaults.get("timeout", "")
+    timeout = operation.timeout or context.records.operation_defaults.get("timeout", "")
     timeout_ms = cib.operation_timeout_ms(timeout)
     env = {
         **{f"OCF_RESKEY_{name}": value for name, value in guest.resource.params.items()},

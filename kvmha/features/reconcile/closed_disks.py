@@ -12,7 +12,6 @@ from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.features.migration.context import MigrationContext
 from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.cib import Element
-from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 
 
 def untie_closed_disks(context: MigrationContext, say: Callable[[str], None]) -> bool:
@@ -21,7 +20,7 @@ def untie_closed_disks(context: MigrationContext, say: Callable[[str], None]) ->
         return True
     described = read_description(context.host, context.document)[0]
     untied = dict[str, list[str]]()
-    is_done = apply_when_quiet(context.host, functools.partial(_untie, context, described, untied))
+    is_done = context.edit_when_quiet(functools.partial(_untie, context, described, untied))
     if is_done:
         for guest, disks in untied.items():
             say(f"{guest}: no longer depends on {', '.join(disks)}")

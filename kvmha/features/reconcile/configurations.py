@@ -9,6 +9,7 @@ from kvmha import alert
 from kvmha.actions.guest_config import lost_configurations, old_configurations
 from kvmha.alert import configuration_version
 from kvmha.alert.configuration_version import JOINED
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
@@ -21,7 +22,6 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Document, guest_definitions
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
-from kvmha.tools.pacemaker.quiet_edit import is_quiet
 from kvmha.tools.qemu import qemu_process
 
 TIMEOUT_S = 20.0
@@ -34,7 +34,7 @@ def follow_configuration(context: MigrationContext, say: Callable[[str], None]) 
     if is_alone and configuration_version.may_win(context.status):
         # No fencing has done so if the other node has left in order, or the replicas were not up yet.
         configuration_version.raise_once(host)
-    live = cib.query_document(host) if is_alone else context.document
+    live = LiveCluster(host).document if is_alone else context.document
     away = {node.name for node in context.status.nodes if node.kind != "remote" and not node.is_online}
     if away and away.intersection(query_members(host, timeout=TIMEOUT_S)):
         return False
@@ -143,7 +143,7 @@ def publish_lost(context: MigrationContext) -> bool:
     node = context.status.node(context.here)
     if node is None or node.attributes.get(lost_configurations.ATTRIBUTE, "") == text:
         return True
-    if not is_quiet(context.host):
+    if not LiveCluster(context.host).is_quiet():
         return False
     Attribute.named(lost_configurations.ATTRIBUTE).write(context.host, text, timeout=TIMEOUT_S)
     return True
@@ -164,7 +164,7 @@ def share_left_disks(context: MigrationContext, say: Callable[[str], None]) -> b
             continue
         if not {mark.source for mark in newer} <= {disk.image.label for disk in parse_lasting_disks(running).values()}:
             continue
-        if not is_quiet(host):
+        if not LiveCluster(host).is_quiet():
             return False
         try:
             guest_definitions.replace(host, name, stored, left_disks.override(stored, newer), timeout=TIMEOUT_S)

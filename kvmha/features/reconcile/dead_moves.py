@@ -10,14 +10,14 @@ from collections.abc import Callable
 
 from kvmha.actions.command_frame import claims
 from kvmha.actions.guest_config.blocked_guest import find_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.disk_copy import recover_disk_copy
 from kvmha.policy.claims import DRAIN, READ
 from kvmha.policy.units import DAY_S
-from kvmha.tools.pacemaker import cib, consent, node_clocks, rest
+from kvmha.tools.pacemaker import consent, node_clocks
 from kvmha.tools.pacemaker.cib import Element, move_constraint
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
-from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
 GRACE_S = 60.0
 """Seconds after their end in which a late command may still be removing its constraints."""
@@ -43,7 +43,7 @@ def remove_dead_moves(context: MigrationContext, say: Callable[[str], None]) -> 
             continue
         if not end or context.here != (holder or first) or not _has_expired(context, name, end):
             continue
-        if not is_quiet(host):
+        if not LiveCluster(host).is_quiet():
             break
         if holder:
             # Only that node knows what the copy has done to the disks.
@@ -74,16 +74,17 @@ def _is_over(context: MigrationContext, name: str) -> bool:
     """Tell whether the command is dead, and the cluster has carried out its order, with the guest here or stopped."""
     if is_claimed(context, name):
         return False
-    live = cib.query_document(context.host)
-    seen = context.refresh().resource(name)
+    live = LiveCluster(context.host)
+    root = live.root
+    seen = context.refresh_status().resource(name)
     if seen is None or not seen.is_managed or seen.nodes not in ((), (context.here,)):
         return False
-    is_half_restarted = not seen.nodes and move_constraint.has_restart(live.root, name)
-    return not is_half_restarted and rest.is_at_rest(context.host, live)
+    is_half_restarted = not seen.nodes and move_constraint.has_restart(root, name)
+    return not is_half_restarted and live.is_at_rest()
 
 
 def _remove_and_say(context: MigrationContext, name: str, end: float, say: Callable[[str], None]) -> None:
-    if apply_when_quiet(context.host, functools.partial(_remove, name, end)):
+    if context.edit_when_quiet(functools.partial(_remove, name, end)):
         say(f"{name}: removed the constraint that an interrupted migration or restart left behind")
 
 

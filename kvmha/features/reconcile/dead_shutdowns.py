@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile.dead_moves import is_claimed
 from kvmha.tools.libvirt import CALL_LIMIT
 from kvmha.tools.libvirt.kept_shutdown import KeptShutdown
-from kvmha.tools.pacemaker import cib, rest
 from kvmha.tools.qemu import qemu_process
 
 
@@ -19,9 +19,9 @@ def call_off_dead_shutdowns(context: MigrationContext, say: Callable[[str], None
     for guest in marked:
         if is_claimed(context, guest.name):
             continue
-        seen = context.refresh().resource(guest.name)
+        seen = context.refresh_status().resource(guest.name)
         # A migration may have left a second copy.
-        if seen is not None and seen.nodes == (context.here,) and rest.is_at_rest(host, cib.query_document(host)):
+        if seen is not None and seen.nodes == (context.here,) and LiveCluster(host).is_at_rest():
             KeptShutdown(host, guest.param("hypervisor"), lambda: CALL_LIMIT).call_off_shutdown(guest.identity)
             say(f"{guest.name}: runs on, as the command that was shutting it down has died")
     return not marked

@@ -37,7 +37,7 @@ def report_double_runs(context: MigrationContext, facts: Facts, say: Callable[[s
     if not (_is_time_for_offline_nodes(context) or told or _has_other_domain(context, facts)):
         return True
     definitions = [definition for node in facts.nodes for definition in node.definitions or ()]
-    answers = NodeDomains().query(host, context.cib, context.status, definitions=definitions)
+    answers = NodeDomains().query(host, context.records, context.status, definitions=definitions)
     copied = _find_copied(context, answers)
     for name in told - copied:
         state_file.remove(host, STATE_FOLDER, name)

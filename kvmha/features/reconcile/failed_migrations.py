@@ -21,6 +21,7 @@ from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source, predict_departure
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.facts import Facts
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile import blocked_monitors, causes
 from kvmha.features.reconcile.dead_moves import is_claimed
@@ -32,10 +33,9 @@ from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import MIGRATE
 from kvmha.policy.promotion import FAILED_IN_USE
 from kvmha.tools.libvirt import LibvirtError
-from kvmha.tools.pacemaker import cib, consent, probes
+from kvmha.tools.pacemaker import consent, probes
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Element, move_constraint, node_status, stay_constraint
-from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 from kvmha.tools.qemu import qemu_process
 
 
@@ -77,7 +77,7 @@ def lift_blocks(context: MigrationContext, say: Callable[[str], None]) -> None:
             BlockedGuest(context.host, context.document, name, source).lift_block(root)
 
     # This cannot wait for quiet: the node's other guests may migrate for longer than it has.
-    cib.apply_edit(context.host, lift)
+    context.edit(lift)
     for name, source in sources.items():
         say(f"{name}: cannot migrate, and {source} is shutting down: the cluster shuts it down and starts it elsewhere")
 
@@ -85,7 +85,8 @@ def lift_blocks(context: MigrationContext, say: Callable[[str], None]) -> None:
 def _free(context: MigrationContext, facts: Facts, name: str, retries: Retries, say: Callable[[str], None]) -> None:
     host = context.host
     guest = context.guest(name)
-    if _find_blocked(context).get(name) != context.here or is_paused_for_migration(guest) or not is_quiet(host):
+    is_blocked_here = _find_blocked(context).get(name) == context.here
+    if not is_blocked_here or is_paused_for_migration(guest) or not LiveCluster(host).is_quiet():
         return
     blocked = BlockedGuest(host, context.document, name, context.here)
     failure = _find_failed_replica(context, guest) or _monitor(context, guest, say)
@@ -184,10 +185,11 @@ def end_stays(context: MigrationContext, facts: Facts, retries: Retries) -> bool
         if stays[name] == context.here and departure is not None:
             subject = f"migration of {name}"
             cause = causes.why_no_migration(context, facts, context.guest(name), departure.target)
-            if not retries.is_due(subject, cause) or is_claimed(context, name) or not is_quiet(context.host):
+            is_due = retries.is_due(subject, cause) and not is_claimed(context, name)
+            if not is_due or not LiveCluster(context.host).is_quiet():
                 return
             retries.note_attempt(subject)
-        apply_when_quiet(context.host, end)
+        context.edit_when_quiet(end)
 
     repair_each(stays, end_stay)
     return not stays

@@ -8,6 +8,7 @@ from __future__ import annotations
 from kvmha import FAILED_DISK_PREFIX
 from kvmha.actions.command_frame import claims
 from kvmha.cluster.facts import Facts
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile import causes
@@ -17,7 +18,6 @@ from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import Document, Resource, node_status, simulated_events, target_role
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
-from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
 TIMEOUT_S = 30.0
 
@@ -39,10 +39,10 @@ def retry_starts(context: MigrationContext, facts: Facts, retries: Retries) -> b
     if not due:
         return not failed
     # The look at the causes may have taken long.
-    live = cib.query_document(host)
-    still_failed = _list_failed(live, context.refresh(), context.here)
+    live = LiveCluster(host).document
+    still_failed = _list_failed(live, context.refresh_status(), context.here)
     claimed = {guest for claim in claims.query(context.access) for guest in claim.guests}
-    if not is_quiet(host, live):
+    if not LiveCluster(host, live).is_quiet():
         return False
     for resource in due:
         if resource in still_failed and resource.id not in claimed and not _would_disturb(context, live, resource.id):

@@ -45,7 +45,7 @@ OLD_S = 120.0
 def guard_thin_pools(context: MigrationContext, say: Callable[[str], None]) -> bool:
     """Do what the pools of this node need; tell whether none is tight. Raises CommandError, UserError, OSError."""
     host = context.host
-    disks = [disk for disk in pool_disks.read(context.cib).values() if disk.kind == "drbd"]
+    disks = [disk for disk in pool_disks.read(context.records).values() if disk.kind == "drbd"]
     if not disks or not host.exists(thin_pools.NO_SPACE_TIMEOUT):
         return True
     # Any other value is the administrator's.

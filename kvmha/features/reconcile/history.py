@@ -7,14 +7,15 @@ from __future__ import annotations
 
 import functools
 
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile.cancelled_monitors import list_cancelled_remarks
 from kvmha.host import Host
 from kvmha.ocf import state_file
 from kvmha.policy.guest_state import CLEAN_SHUTDOWN
-from kvmha.tools.pacemaker import cib, consent, ended_migrations, last_failures, node_clocks, rest
+from kvmha.tools.pacemaker import cib, consent, ended_migrations, last_failures, node_clocks
 from kvmha.tools.pacemaker.cib import Document, history_marks, move_constraint, node_status, stale_history
-from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
+from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet
 
 ATTEMPTS = 3
 ATTEMPTS_FILE = ("history", "attempts")
@@ -26,7 +27,7 @@ RUNS_AGAIN_S = 60.0
 def forget_migrations(context: MigrationContext) -> bool:
     """Forget the migrations away from this node; tell whether nothing is left to do. Raises CommandError."""
     host = context.host
-    live = cib.query_document(host)
+    live = LiveCluster(host).document
     root = live.root
 
     def is_due(entry: stale_history.Entry) -> bool:
@@ -43,7 +44,7 @@ def forget_migrations(context: MigrationContext) -> bool:
 
 def clear_last_failures(host: Host, here: str) -> bool:
     """Clear the last failures of this node that are none; tell whether nothing is left to do. Raises CommandError."""
-    live = cib.query_document(host)
+    live = LiveCluster(host).document
     entries = [entry for entry in stale_history.list_probe_copies(live.root) if entry.node == here]
     entries += list_cancelled_remarks(host, live, here)
     shutdowns = [pair for pair in stale_history.find_recovered(live.root, CLEAN_SHUTDOWN) if pair[0].node == here]
@@ -55,8 +56,9 @@ def clear_last_failures(host: Host, here: str) -> bool:
     due = failures.select_clearable(live, [entry for entry in entries if attempts[entry.key] < ATTEMPTS])
     if not due:
         # Right after a probe the monitor has yet to begin, which starts no run.
-        return _remove_leftovers(host, live, here) and not is_waiting and (not entries or rest.is_at_rest(host, live))
-    if node_status.has_pending_action(live.root) or not is_quiet(host):
+        is_done = _remove_leftovers(host, live, here) and not is_waiting
+        return is_done and (not entries or LiveCluster(host, live).is_at_rest())
+    if node_status.has_pending_action(live.root) or not LiveCluster(host).is_quiet():
         return False
     for entry in due:
         attempts[entry.key] += 1
@@ -68,9 +70,10 @@ def clear_last_failures(host: Host, here: str) -> bool:
 def _remove_leftovers(host: Host, live: Document, here: str) -> bool:
     """Remove the marks and counts of a repair that was killed; tell whether there were none."""
     if history_marks.find_all(live.root):
-        apply_when_quiet(host, functools.partial(history_marks.remove_old, now=node_clocks.read_latest(host)))
+        remove_old = functools.partial(history_marks.remove_old, now=node_clocks.read_latest(host))
+        LiveCluster(host).edit_when_quiet(remove_old)
         return False
     counts = [(node, name) for node, name in last_failures.list_counts(live.root) if node == here]
-    if counts and is_quiet(host):
+    if counts and LiveCluster(host).is_quiet():
         last_failures.remove_counts(host, counts)
     return not counts

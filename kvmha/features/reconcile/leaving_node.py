@@ -12,6 +12,7 @@ import contextlib
 from collections.abc import Callable
 
 from kvmha.cluster.description import primary_role
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile.failed_migrations import lift_blocks
@@ -20,7 +21,6 @@ from kvmha.policy.replica import PRIMARY, Replica
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import crm_resource
 from kvmha.tools.pacemaker.cib import Resource
-from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
 INTERVAL_S = 15.0
 
@@ -44,7 +44,7 @@ def _stop_replicas(context: MigrationContext, say: Callable[[str], None]) -> Non
         return
     for resource, guest in _list_kept_up(context):
         # The probe that follows would abort the transition of a migration.
-        if is_needed(drbd.replica(host, resource.params["drbd_resource"])) or not is_quiet(host):
+        if is_needed(drbd.replica(host, resource.params["drbd_resource"])) or not LiveCluster(host).is_quiet():
             continue
         say(f"{resource.id}: stopping it here, as the cluster does not while it leaves {guest} alone")
         argv = crm_resource.force_argv(resource.id, "stop", context.here, STOP_TIMEOUT_S)
@@ -65,15 +65,15 @@ def _list_kept_up(context: MigrationContext) -> list[tuple[Resource, str]]:
     """Return this node's managed replicas whose guest the cluster leaves alone on other nodes, with that guest."""
     status = context.status
     guests = {}
-    for name, disks in primary_role.list_ties(context.cib).items():
+    for name, disks in primary_role.list_ties(context.records).items():
         seen = status.resource(name)
         if seen is not None and seen.nodes and context.here not in seen.nodes and not seen.is_managed:
             guests.update(dict.fromkeys(disks, name))
-    held = primary_role.list_held(context.cib)
+    held = primary_role.list_held(context.records)
     own = {
         each.name.partition(":")[0]
         for each in status.resources
         if context.here in each.nodes and each.is_managed and each.pending in ("", "Monitoring")
     }
-    replicas = (each for each in context.cib.primitives() if each.id in own and held.get(each.parent) in guests)
+    replicas = (each for each in context.records.primitives() if each.id in own and held.get(each.parent) in guests)
     return [(each, guests[held[each.parent]]) for each in replicas]

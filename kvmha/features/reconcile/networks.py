@@ -9,6 +9,7 @@ from kvmha import alert
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.cluster.state import node_bridges
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration import balance
 from kvmha.features.migration.context import MigrationContext
@@ -24,7 +25,6 @@ from kvmha.tools.network import guest_networks, rtnetlink
 from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import Element, editor, network_constraint, node_status
 from kvmha.tools.pacemaker.crm_attribute import Attribute
-from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
 TIMEOUT_S = 20.0
 
@@ -48,7 +48,7 @@ def publish_and_rank(context: MigrationContext, facts: Facts, say: Callable[[str
     if text != before:
         Attribute.named(cut_networks.ATTRIBUTE).write(host, text, timeout=TIMEOUT_S)
         say("; ".join(reasons.values()) or "all networks of the guests have a working uplink on this node again")
-    is_ranked = apply_when_quiet(host, functools.partial(_rank_nodes, context, facts))
+    is_ranked = LiveCluster(host).edit_when_quiet(functools.partial(_rank_nodes, context, facts))
     _send_alerts(context, {**facts.cut_networks, here: cut_networks.parse_report(text)})
     return is_ranked and not (text or detached or facts.cut_networks)
 
@@ -82,7 +82,7 @@ def _send_alerts(context: MigrationContext, reports: Mapping[str, CutNetworks | 
 
 
 def _list_needed(context: MigrationContext, facts: Facts) -> list[str]:
-    own = [guest for guest in facts.guests if consent.is_own(context.cib, guest.id)]
+    own = [guest for guest in facts.guests if consent.is_own(context.records, guest.id)]
     guests = [guest for guest in own if context.here in facts.allowed_nodes(guest.id)]
     return sorted({name for guest in guests for name in _list_networks(guest)})
 
@@ -110,7 +110,7 @@ def _list_usable(context: MigrationContext, facts: Facts, guest: str) -> list[st
 
 def _rank_nodes(context: MigrationContext, facts: Facts, root: Element) -> None:
     reports = cut_networks.parse_node_reports(node_status.transient_attributes(root))
-    status = context.refresh() if reports else context.status
+    status = context.refresh_status() if reports else context.status
     avoided = {}
     if reports:
         for guest in facts.guests:
@@ -118,7 +118,7 @@ def _rank_nodes(context: MigrationContext, facts: Facts, root: Element) -> None:
             if (
                 seen is not None
                 and editor.find_element(root, guest.id) is not None
-                and consent.is_own(context.cib, guest.id)
+                and consent.is_own(context.records, guest.id)
             ):
                 cut = cut_networks.find_cut_nodes(reports, _list_networks(guest))
                 avoided[guest.id] = cut_networks.find_avoided(cut, _list_usable(context, facts, guest.id), seen.nodes)
@@ -147,7 +147,7 @@ def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str]
             continue
         if not consent.may_act(context.document, context.status, guest.id):
             continue
-        if not is_quiet(host):
+        if not LiveCluster(host).is_quiet():
             break
         try:
             departures.migrate(host, guest.id, targets, cut[context.here], "its network", say)
@@ -155,6 +155,6 @@ def move_guest_away(context: MigrationContext, facts: Facts, say: Callable[[str]
             departures.postpone(host, guest.id, departures.REFUSED_S)
             say(f"{guest.id}: stays without its network: {without_subject(guest.id, error)}")
         else:
-            apply_when_quiet(host, functools.partial(_rank_nodes, context, facts))
+            LiveCluster(host).edit_when_quiet(functools.partial(_rank_nodes, context, facts))
             break
     return False

@@ -14,13 +14,13 @@ from collections.abc import Callable
 
 from kvmha.actions.guest_config.guest_store import read_description
 from kvmha.cluster.description.configuration.resources import FOLLOWER_META, follower_colocation
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
 from kvmha.store.files import PROBES
 from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT
 from kvmha.tools.pacemaker.cib import Element, Order, applied_digests, editor, guest_order
-from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
 RENDERED_PROBE = re.compile(
     r'#!/usr/bin/python3 -IS\n""".*?"""\s+import socket\s+import sys\s+'
@@ -47,7 +47,7 @@ def migrate_old_forms(context: MigrationContext, say: Callable[[str], None]) -> 
             edit(root)
 
     # Pacemaker restarts a guest for a new parameter if it lacks the word of its agent that a reload will do.
-    if not is_quiet(context.host, context.document.edited(edit_all)):
+    if not LiveCluster(context.host, context.document.edited(edit_all)).is_quiet():
         return False
     done: list[str] = []
 
@@ -57,7 +57,7 @@ def migrate_old_forms(context: MigrationContext, say: Callable[[str], None]) -> 
         if done:
             edit_all(root)
 
-    if not apply_when_quiet(context.host, edit_if_unchanged):
+    if not context.edit_when_quiet(edit_if_unchanged):
         return False
     for line in done:
         say(line)
@@ -70,7 +70,7 @@ def _may_act(context: MigrationContext, *guests: str) -> bool:
 
 def _plan_orders(context: MigrationContext) -> dict[str, Edit]:
     """Return the edits for the field ``after`` as one order of starts, with which a guest waited without a limit."""
-    orders = (each for each in context.cib.orders if _is_order_of_starts(each))
+    orders = (each for each in context.records.orders if _is_order_of_starts(each))
     return {
         f"{order.then}: its order after {order.first} has today's form": functools.partial(_split_order, order)
         for order in orders
@@ -100,8 +100,8 @@ def _split_order(old: Order, root: Element) -> None:
 def _plan_addresses(context: MigrationContext) -> dict[str, Edit]:
     """Return the edits for the field ``follows`` without FOLLOWER_META, where a failing address moved its guest."""
     edits: dict[str, Edit] = {}
-    for tie in context.cib.colocations:
-        address = context.cib.resource(tie.resource)
+    for tie in context.records.colocations:
+        address = context.records.resource(tie.resource)
         if address is None or address.agent != ADDRESS_AGENT or FOLLOWER_META.keys() <= address.meta.keys():
             continue
         if tie == follower_colocation(address.id, tie.with_resource) and _may_act(context, address.id):
@@ -120,7 +120,7 @@ def _set_follower_meta(address: str, root: Element) -> None:
 def _plan_probes(context: MigrationContext) -> dict[str, Edit]:
     """Return the edits for ``service.probe`` as a script that was rendered for each node. The files stay."""
     edits: dict[str, Edit] = {}
-    for guest in context.cib.primitives():
+    for guest in context.records.primitives():
         scripts = guest.params.get("monitor_scripts", "").split()
         path = next((script for script in scripts if script.startswith(PROBES.place)), "")
         if not path or not _may_act(context, guest.id) or _is_described(context, guest.id, path):

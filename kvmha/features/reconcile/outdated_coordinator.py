@@ -11,6 +11,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import CommandError
 from kvmha.tools.pacemaker import cib
@@ -34,7 +35,7 @@ def update_coordinator(context: MigrationContext, say: Callable[[str], None]) ->
         return False
     if theirs >= own:
         return True
-    live = cib.query_document(host)
+    live = LiveCluster(host).document
     is_joining = "dc-uuid" not in live.root.attrib or bool(node_status.joining_nodes(live.root))
     if not is_joining and not node_status.has_pending_action(live.root):
         # A node counts a replacement only if it changes something there. So it changes something on all of them.

@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kvmha.actions.pools import absent_nodes
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile.blocked_guests import has_copy_on
 from kvmha.features.reconcile.turns import repair_each
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools.pacemaker import consent, probes
 from kvmha.tools.pacemaker.orphaned_moves import CLEANUP_TIMEOUT_S
-from kvmha.tools.pacemaker.quiet_edit import is_quiet
 from kvmha.tools.qemu import qemu_process
 
 
@@ -28,7 +28,7 @@ def unblock_paused_sources(context: MigrationContext, say: Callable[[str], None]
 
     def unblock(guest: GuestResource) -> None:
         others = set(guest.listed_nodes) - {context.here} - absent_nodes.list_off(context.status)
-        if guest.blocked_on and not has_copy_on(guest, others) and is_quiet(context.host):
+        if guest.blocked_on and not has_copy_on(guest, others) and LiveCluster(context.host).is_quiet():
             say(f"{guest.name}: paused since its migration failed; clearing the failure, so the cluster restarts it")
             probes.refresh_after_migration(
                 context.host, guest.name, online, runs_on=context.here, timeout=CLEANUP_TIMEOUT_S

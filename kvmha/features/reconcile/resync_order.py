@@ -66,7 +66,7 @@ def _set_order(host: Host, queue: list[Resync], say: Callable[[str], None]) -> N
 
 def _list_receiving(context: MigrationContext) -> list[Resync]:
     """Return the devices that receive: those of running guests first, then by priority, then the quickest guest."""
-    live = context.cib
+    live = context.records
     own = {each.params.get("drbd_resource") for each in live.primitives() if each.agent == DRBD_AGENT}
     if not own:
         return []

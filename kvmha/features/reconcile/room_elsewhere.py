@@ -14,6 +14,7 @@ from collections.abc import Callable, Collection
 
 from kvmha.actions.pools import drbd_resources, replica_bans
 from kvmha.actions.pools.drbd_node import DrbdNode
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration import balance
 from kvmha.features.migration.context import GuestResource, MigrationContext
@@ -25,7 +26,6 @@ from kvmha.remedy import without_subject
 from kvmha.tools.block import thin_pools
 from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.cib import Element, pool_disks
-from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 from kvmha.tools.qemu import qemu_process
 
 
@@ -37,7 +37,7 @@ def stop_replicas(context: MigrationContext, place: str, say: Callable[[str], No
     host = context.host
     here = context.here
     node = context.status.node(here)
-    if node is None or not consent.is_node_managed(context.cib, node):
+    if node is None or not consent.is_node_managed(context.records, node):
         return False
     replicas = DrbdNode(here, host, place).query_replicas()
     written = {
@@ -60,7 +60,7 @@ def stop_replicas(context: MigrationContext, place: str, say: Callable[[str], No
         for disk in whole:
             replica_bans.write(root, disk, here, POOL_FULL)
 
-    if not apply_when_quiet(host, ban) or not names:
+    if not LiveCluster(host).edit_when_quiet(ban) or not names:
         return False
     say(f"{place}: nearly full, so the replicas of {name_first(names)} on {here} stop until there is free space")
     return True
@@ -80,7 +80,7 @@ def move_paused_guest(context: MigrationContext, say: Callable[[str], None]) -> 
         if not departures.is_due(host, name) or not consent.may_act(context.document, context.status, name):
             continue
         targets = _list_nodes_with_room(context, place, _list_disks(context, place))
-        if not targets or not is_quiet(host):
+        if not targets or not LiveCluster(host).is_quiet():
             continue
         try:
             departures.migrate(host, name, targets, f"the thin pool {place} is nearly full", "free space", say)
@@ -99,7 +99,7 @@ def read_mark(guest: GuestResource) -> dict[str, str]:
 
 
 def _list_disks(context: MigrationContext, place: str) -> list[PoolDisk]:
-    disks = pool_disks.read(context.cib).values()
+    disks = pool_disks.read(context.records).values()
     return [disk for disk in disks if (disk.place, disk.state) == (place, READY) and context.here in disk.nodes]
 
 

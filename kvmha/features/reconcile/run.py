@@ -19,6 +19,7 @@ from kvmha.cluster.facts import Facts, facts_from_files, written_disks
 from kvmha.cluster.state import start_times, steady_clock, unwritable_files
 from kvmha.cluster.state.cluster import gather_definitions
 from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.missing_files import publish_missing_files
 from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
@@ -52,16 +53,14 @@ from kvmha.features.reconcile.resync_order import order_resyncs
 from kvmha.features.reconcile.retries import Retries
 from kvmha.features.reconcile.triggers import DONE, SEEN
 from kvmha.host import CommandError, Host
-from kvmha.nodes.access import NodeAccess
 from kvmha.policy import disk_places
 from kvmha.policy.disk_places import DiskRecord
 from kvmha.resources.virtual_domain import start_time
 from kvmha.storage import definition_copies
 from kvmha.store.files import WATCH_LOCK
 from kvmha.tools.linux import run_space
-from kvmha.tools.pacemaker import consent, lost_nodes, node_clocks, rest
+from kvmha.tools.pacemaker import consent, lost_nodes, node_clocks
 from kvmha.tools.pacemaker.cib import Element, disk_records, node_status
-from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet, is_quiet
 
 HISTORY_WAIT_S = 6.0
 HISTORY_INTERVAL_S = 3.0
@@ -172,7 +171,7 @@ def list_steps(
         Step(lambda: replicas.outdate_absent_peers(live, saying("absent replica")), (*cluster, on.drbd_peers)),
         Step(lambda: replicas.remove_snapshots(live, saying("removed snapshot")), cluster),
         Step(lambda: replicas.catch_up(live, say), (*cluster, on.drbd_peers, on.thin_pools)),
-        Step(lambda: apply_when_quiet(host, partial(_record_disks, live, facts)), (*cluster, on.domains, on.shares)),
+        Step(lambda: live.edit_when_quiet(partial(_record_disks, live, facts)), (*cluster, on.domains, on.shares)),
         Step(lambda: networks.publish_and_rank(live, facts, say), (*cluster, on.networks)),
         Step(lambda: lost_redundancy.report_redundancy(live, facts.cut_networks, say), (on.redundancy, on.clocks)),
         Step(lambda: _publish_files(live, facts), (*cluster, on.shares, on.devices, on.images)),
@@ -200,11 +199,11 @@ def list_steps(
 
 def _end_restart(context: MigrationContext, repairs: Repairs) -> bool:
     say = repairs.saying("maintenance mode")
-    return restart_maintenance.end_if_orphaned(NodeAccess(context.host, context.here), context.cib, context.status, say)
+    return restart_maintenance.end_if_orphaned(context, say)
 
 
 def _forget_retries(context: MigrationContext, retries: Retries) -> bool:
-    if retries.list_ended() and not rest.is_at_rest(context.host, context.document):
+    if retries.list_ended() and not context.is_at_rest():
         return False
     retries.forget_ended()
     return True
@@ -222,7 +221,7 @@ def _note_standby(context: MigrationContext) -> bool:
 
 
 def _publish_files(context: MigrationContext, facts: Facts) -> bool:
-    if not is_quiet(context.host):
+    if not LiveCluster(context.host).is_quiet():
         return False
     publish_missing_files(context.host, context.here, context.document.text, facts)
     return True

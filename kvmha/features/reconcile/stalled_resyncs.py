@@ -105,7 +105,7 @@ class StalledResyncs:
     def _disconnect(self, name: str) -> None:
         context = self._context
         replica = drbd.replica(self._host, name, statistics=True)
-        primitives = (each for each in context.cib.primitives() if each.agent == DRBD_AGENT)
+        primitives = (each for each in context.records.primitives() if each.agent == DRBD_AGENT)
         primitive = next(each for each in primitives if each.params.get("drbd_resource") == name)
         if replica and may_disconnect(replica) and consent.may_act(context.document, context.status, primitive.id):
             conf = primitive.params.get("drbdconf") or commands.DEFAULT_CONFIGURATION

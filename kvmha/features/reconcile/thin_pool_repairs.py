@@ -29,7 +29,7 @@ def switch_zeroing_on(context: MigrationContext, say: Callable[[str], None]) -> 
     devices = [name for name in host.list_names(block_device.BLOCK) if name.startswith(block_device.DRBD)]
     if not thin_pools.query_without_zeroing(host, devices):
         return True
-    primitives = context.cib.primitives()
+    primitives = context.records.primitives()
     own = {each.params.get("drbd_resource") for each in primitives if each.agent == DRBD_AGENT}
     replicas = drbd.parse_events(host.run(*drbd.events_argv(), timeout=drbd.TIMEOUT).out)
     volumes = (volume for replica in replicas if replica.resource in own for volume in replica.volumes)

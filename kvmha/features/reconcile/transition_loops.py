@@ -28,7 +28,7 @@ from kvmha.features.reconcile.retries import Retries
 from kvmha.policy.formats import format_list
 from kvmha.policy.scheduler_plan import PlannedAction, list_stuck
 from kvmha.record import Record
-from kvmha.tools.pacemaker import cib, consent, crm_simulate, node_clocks
+from kvmha.tools.pacemaker import consent, crm_simulate, node_clocks
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 from kvmha.tools.pacemaker.cib import (
     Element,
@@ -65,7 +65,7 @@ class _Loop(Record):
 
 def break_loops(context: MigrationContext, retries: Retries, say: Callable[[str], None]) -> bool:
     """Break the loops, or end the deferrals; tell whether there was neither. Raises CommandError, OSError."""
-    if not any(each.agent == DRBD_AGENT for each in context.cib.primitives()):
+    if not any(each.agent == DRBD_AGENT for each in context.records.primitives()):
         return True
     # A change would abort the transition, and what has begun may end the loop.
     if node_status.has_pending_action(context.document.root):
@@ -116,8 +116,8 @@ def _find_loops(context: MigrationContext, stuck: tuple[PlannedAction, ...]) -> 
     }
     loops = []
     for action in stuck:
-        guest = context.cib.resource(action.resource) if action.operation == "migrate_to" else None
-        disks = primary_role.list_named(context.cib.effective(guest)) if guest is not None else []
+        guest = context.records.resource(action.resource) if action.operation == "migrate_to" else None
+        disks = primary_role.list_named(context.records.effective(guest)) if guest is not None else []
         own = [start for start in starts if start.disk in disks]
         names = (action.resource, *(start.replica for start in own))
         if own and all(consent.may_act(context.document, context.status, name) for name in names):
@@ -127,7 +127,7 @@ def _find_loops(context: MigrationContext, stuck: tuple[PlannedAction, ...]) -> 
 
 
 def _list_starts(context: MigrationContext, actions: Iterable[PlannedAction]) -> list[_Start]:
-    replicas = {each.id: each for each in context.cib.primitives() if each.agent == DRBD_AGENT}
+    replicas = {each.id: each for each in context.records.primitives() if each.agent == DRBD_AGENT}
     return [
         _Start(replica=replica.id, clone=replica.parent, disk=replica.params.get("drbd_resource", ""), node=action.node)
         for action in actions
@@ -155,8 +155,8 @@ def _list_stopped(graph: tuple[PlannedAction, ...]) -> set[str]:
 def _is_in_standby(context: MigrationContext, guest: str) -> bool:
     """Tell whether a guest runs on a node in standby, and only that standby would end it."""
     seen = context.status.resource(guest)
-    resource = context.cib.resource(guest)
-    if seen is None or resource is None or seen.is_failed or target_role.is_stopped(context.cib, resource):
+    resource = context.records.resource(guest)
+    if seen is None or resource is None or seen.is_failed or target_role.is_stopped(context.records, resource):
         return False
     nodes = [node for node in context.status.nodes if node.name in seen.nodes]
     return any(node.is_online and node.is_standby and not node.is_shutting_down for node in nodes)
@@ -192,13 +192,11 @@ def _end_deferred_starts(context: MigrationContext, say: Callable[[str], None]) 
 
 def _edit_if_unchanged(context: MigrationContext, edit: Callable[[Element], None]) -> bool:
     """Make an edit, unless another node has been quicker or an action has begun; tell whether it was made."""
-    is_made = False
 
-    def edit_same(root: Element) -> None:
-        nonlocal is_made
+    def edit_same(root: Element) -> bool:
         is_made = root.get("epoch") == context.document.root.get("epoch") and not node_status.has_pending_action(root)
         if is_made:
             edit(root)
+        return is_made
 
-    cib.apply_edit(context.host, edit_same)
-    return is_made
+    return context.edit(edit_same)

@@ -8,11 +8,12 @@ from typing import Final, Literal
 from kvmha.actions.backup_store.stored_guest import StoredGuest, read_priority, sort_for_arrival
 from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.guest_config import guest_fields
-from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.description.fields import Guest
 from kvmha.cluster.description.fields.resources import GUEST
 from kvmha.cluster.description.yaml_reader import defaults
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.restore import guest_restore
 from kvmha.features.restore.guest_restore import RestoreOrder
@@ -57,9 +58,9 @@ class ClusterRestore:
         self._order = order
         self._options = options
         host = repository.host
-        store = GuestStore(host, query_cluster(host), options)
+        store = GuestStore(LiveCluster(host).require(), options)
         live = store.live.records
-        storage = ClusterPools(host, live, store.described, store.status, options.report).storage(order.pool)
+        storage = ClusterPools(store.live, store.described, options.report).storage(order.pool)
         storage.refuse_unready()
         guest_fields.parse_guest(storage.described, Guest(**{**defaults(GUEST), "name": ALL}), order.fields)
         self.cluster = live.properties.get("cluster-name", "")

@@ -165,7 +165,7 @@ class _NewGuest(PoolGuest):
                 )
             domain = parse_identity(self.stored.definition.encode()).name
             if not self.is_copy and domain != name:
-                refuse_known_guest(self.host, live, domain)
+                refuse_known_guest(self.host, live.document, domain)
             return added
         kept = change.read_definitions(live.root).get(resource.params.get("domain", ""))
         uuid = parse_identity(self.stored.definition.encode()).uuid

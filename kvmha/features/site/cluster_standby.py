@@ -16,12 +16,13 @@ from kvmha.actions.backup_store.stored_guest import StoredGuest
 from kvmha.actions.command_frame.progress import say_nothing
 from kvmha.actions.guest_config import arrival_files, change
 from kvmha.actions.guest_config.change import GuestChange
-from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
 from kvmha.actions.pools import encryption, held_disks
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.actions.pools.live_pools import open_pools
 from kvmha.actions.pools.storage import PoolStorage
 from kvmha.cluster.facts.records import GUEST_AGENTS
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, advise_again
 from kvmha.features.backup import last_backup
 from kvmha.features.guests import remove
@@ -58,11 +59,11 @@ class ClusterStandby(Standby):
 
     def read_state(self) -> SiteState:
         """Return the records of the cluster's configuration."""
-        return _read_records(query_cluster(self.host).records)
+        return _read_records(LiveCluster(self.host).require().records)
 
     def change_state(self, change: Callable[[SiteState], SiteState]) -> None:
         """Change them. Raises UserError without the majority, whose configuration would replace this one."""
-        safety.refuse_without_majority(self.host, safety.query_status(self.host))
+        safety.refuse_without_majority(LiveCluster(self.host))
 
         def edit(root: Element) -> None:
             live = cib.read_records(root)
@@ -76,20 +77,21 @@ class ClusterStandby(Standby):
                     since = round(node_clocks.read_latest(self.host))
                     pool_disks.write(root, disk.replace(work="", unused_since=since))
 
-        cib.apply_edit(self.host, edit)
+        LiveCluster(self.host).edit(edit)
         safety.confirm_majority(self.host)
 
     def list_nodes(self) -> tuple[str, tuple[str, ...]]:
         """Return them as the cluster calls them."""
-        status = safety.query_status(self.host)
-        return safety.own_node(self.host, status), tuple(safety.list_online(status))
+        live = LiveCluster(self.host)
+        online = live.list_online()
+        return live.here, online
 
     def choose_node(self) -> str:
         """Return the first node that can write to the pool."""
         pools = self._open_pools()
-        safety.refuse_without_majority(self.host, pools.status)
+        safety.refuse_without_majority(pools.live)
         storage = pools.storage(self.settings.pool or "")
-        for node in filter(None, map(pools.status.node, storage.nodes)):
+        for node in filter(None, map(pools.live.status.node, storage.nodes)):
             if node.is_online and not node.is_standby and not node.is_maintenance:
                 return "" if node.name == pools.access.here else node.name
         raise UserError(f"pool {storage.pool.name}: none of its nodes is in service", "see " + advise("kvmha status"))
@@ -102,7 +104,7 @@ class ClusterStandby(Standby):
 
     def has_name(self, name: str) -> bool:
         """Tell whether the cluster has such a resource."""
-        return query_cluster(self.host).records.resource(name) is not None
+        return LiveCluster(self.host).require().records.resource(name) is not None
 
     # ------------------------------------------------------------------- disks
 
@@ -132,7 +134,7 @@ class ClusterStandby(Standby):
                 f"pool {storage.pool.name}: is not on {here}",
                 advise_again(f"run the command on {storage.nodes[0]}", node=storage.nodes[0]),
             )
-        recorded = list_disk_names(_read_records(pools.live))
+        recorded = list_disk_names(_read_records(pools.live.records))
         storage.refuse_unready()
         real_size = storage.round_size(size) if storage.pool.drbd else size
         unfinished = [
@@ -165,7 +167,7 @@ class ClusterStandby(Standby):
         pools = self._open_pools()
         own = pools.disks.get(disk.name)
         if own is not None:
-            _refuse_used(query_cluster(self.host), own)
+            _refuse_used(LiveCluster(self.host).require().document, own)
             pools.storage(own.pool).refuse_unready()
             held_disks.release([own.name])
             pools.delete(own)
@@ -174,7 +176,7 @@ class ClusterStandby(Standby):
         """Return a disk of the pool; on DRBD this node is its Primary for as long as the replica is held."""
         pools = self._open_pools()
         own = _find_disk(pools, disk)
-        _refuse_used(query_cluster(self.host), own)
+        _refuse_used(LiveCluster(self.host).require().document, own)
         storage = pools.storage(own.pool)
         storage.bring(own, pools.access.here)
         held_disks.keep(self.host, [own.name] if own.kind == "drbd" else [])
@@ -190,21 +192,21 @@ class ClusterStandby(Standby):
 
     def read_definition(self, replica: Replica) -> str:
         """Return that of the cluster's resource of that name, if it has the replica's UUID."""
-        return _find_definition(query_cluster(self.host), replica)
+        return _find_definition(LiveCluster(self.host).require().document, replica)
 
     def is_active(self, replica: Replica) -> bool:
         """Tell whether it is a guest without the stop of its last backup, which any start cancels."""
-        live = query_cluster(self.host)
+        live = LiveCluster(self.host).require().document
         return bool(_find_definition(live, replica)) and not kept_stopped.read_last_backup(
             live.root, replica.guest, NOTE
         )
 
     def check_start(self, replica: Replica, stored: StoredGuest, *, needs_place: bool = False) -> tuple[str, ...]:
         """Make the checks of ``guest add``, without the disks, which only one node may be able to open."""
-        live = query_cluster(self.host)
+        live = LiveCluster(self.host).require().document
         if _find_definition(live, replica):
             return ()
-        store = _Trial(self.host, live, self._options(is_dry_run=True))
+        store = _Trial(LiveCluster(self.host, live), self._options(is_dry_run=True))
         store.needs_place = needs_place
         pools = self._open_pools()
         storage = pools.storage(self.settings.pool or "")
@@ -256,7 +258,7 @@ class ClusterStandby(Standby):
             fields.setdefault("nodes", f"nodes={','.join(storage.nodes)}")
         planned = change.plan_addition(
             self.host,
-            store.live,
+            store.live.document,
             store.described,
             adapted.xml,
             tuple(fields.values()),
@@ -269,7 +271,7 @@ class ClusterStandby(Standby):
         """Add the guest, and give it its disks in the same transaction."""
         host = self.host
         guest = replica.guest
-        live = query_cluster(self.host)
+        live = LiveCluster(self.host).require().document
         held_disks.release(disk.name for disk in replica.disks.values())
         if _find_definition(live, replica):
             last_backup.give_back(host, guest)
@@ -296,13 +298,13 @@ class ClusterStandby(Standby):
     def prepare_start(self, replica: Replica, stored: StoredGuest) -> None:
         """Make the checks of the addition, which ask all nodes and the scheduler. What fails is left to ``start``."""
         with contextlib.suppress(UserError, CommandError):
-            self._plan_checked(query_cluster(self.host), replica, stored)
+            self._plan_checked(LiveCluster(self.host).require().document, replica, stored)
 
     def _add(self, live: Document, replica: Replica, stored: StoredGuest) -> None:
         planned = self._plan_checked(live, replica, stored)
         for note in arrival_files.install_firmware(self.host, planned, stored.files).list_all():
             self.report(f"{replica.guest}: {note}")
-        cib.apply_edit(self.host, planned.apply)
+        LiveCluster(self.host).edit(planned.apply)
 
     def _plan_checked(self, live: Document, replica: Replica, stored: StoredGuest) -> GuestChange:
         """Return the addition; it is not checked twice while it, the nodes and the guests are the same."""
@@ -310,7 +312,7 @@ class ClusterStandby(Standby):
         disks = {target: _find_disk(pools, disk) for target, disk in replica.disks.items()}
         elements = {target: pools.storage(disk.pool).make_element(disk) for target, disk in disks.items()}
         # The guest is down at home by now: what check_start has not found must not keep it down.
-        store = GuestStore(self.host, live, self._options().replace(is_overridden=True))
+        store = GuestStore(LiveCluster(self.host, live), self._options().replace(is_overridden=True))
         planned, _lost = self._plan(store, replica, stored, elements, pools.storage(self.settings.pool or ""))
 
         def hand_over(root: Element) -> None:
@@ -341,7 +343,7 @@ class ClusterStandby(Standby):
 
     def withdraw(self, replica: Replica) -> None:
         """Remove the guest. If its disks are no longer those of the record, the replica begins anew."""
-        live = query_cluster(self.host)
+        live = LiveCluster(self.host).require().document
         pools = self._open_pools()
         xml = _find_definition(live, replica)
         if xml:
@@ -352,7 +354,7 @@ class ClusterStandby(Standby):
             if any(getattr(found.get(target), "name", "") != disk.name for target, disk in replica.disks.items()):
                 self.update(replica.guest, disks={}, backup="", at=0.0)
             remove.remove_guest(self.host, replica.guest, self._options())
-        cib.apply_edit(self.host, functools.partial(_mark_disks, guest=replica.guest))
+        LiveCluster(self.host).edit(functools.partial(_mark_disks, guest=replica.guest))
 
 
 class _Trial(GuestStore):

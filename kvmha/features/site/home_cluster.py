@@ -11,11 +11,11 @@ from kvmha.actions.admission import safety
 from kvmha.actions.backup_store import catalog, cluster_records
 from kvmha.actions.backup_store.repository import open_repository, record_restore
 from kvmha.actions.guest_config import failures
-from kvmha.actions.guest_config.guest_store import query_cluster
 from kvmha.actions.guest_data.live_cluster import read_definition
 from kvmha.cluster.description import backup_settings
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.facts.records import GUEST_AGENTS
+from kvmha.cluster.state.live import LiveCluster, Result
 from kvmha.errors import UserError
 from kvmha.features.backup import last_backup
 from kvmha.features.site import arrival
@@ -74,11 +74,11 @@ class HomeCluster:
 
     def list_guests(self) -> tuple[HomeGuest, ...]:
         """Return all guests, also those whose record is damaged."""
-        return tuple(self._read_guests(query_cluster(self.host)))
+        return tuple(self._read_guests(LiveCluster(self.host).require().document))
 
     def find(self, taken: Taken) -> HomeGuest | None:
         """Return the guest that the standby means. Refuse one whose record is damaged."""
-        guest = self._find(query_cluster(self.host), taken)
+        guest = self._find(LiveCluster(self.host).require().document, taken)
         if guest is not None and guest.damage:
             raise UserError(about(guest.guest, guest.damage))
         return guest
@@ -111,9 +111,8 @@ class HomeCluster:
 
         With ``stops`` a guest that is away in that turn is kept stopped by the same transaction.
         """
-        results: list[tuple[Absence, str]] = []
 
-        def edit(root: Element) -> None:
+        def edit(root: Element) -> tuple[Absence, str]:
             live = cib.Document(cib.format_tree(root), root)
             guest = self._find(live, taken)
             key = (guest.uuid or guest.guest) if guest is not None else taken.uuid.lower()
@@ -124,10 +123,9 @@ class HomeCluster:
             own_properties.write(root, absences.BLOCK, {**values, absences.PREFIX + key: format_record(new)})
             if stops and guest is not None and not guest.is_held and not is_over(new, taken.turn):
                 stopped = self._keep_stopped(root, guest.guest)
-            results.append((new, stopped))
+            return new, stopped
 
-        self._apply(edit, stops=stops)
-        absence, stopped = results[-1]
+        absence, stopped = self._apply(edit, stops=stops)
         self._alert_stop(stopped, taken)
         return absence
 
@@ -135,7 +133,7 @@ class HomeCluster:
         """Return those of the standby's guests that this site has taken back, or still runs although it holds them."""
         guests = [guest for guest in self.list_guests() if not guest.damage] if answer else []
         pairs = [(taken, guest) for taken in answer for guest in guests if is_meant(taken, guest.guest, guest.uuid)]
-        running = {each.name for each in safety.query_status(self.host).resources if each.nodes} if pairs else ()
+        running = {each.name for each in LiveCluster(self.host).status.resources if each.nodes} if pairs else ()
         return tuple(
             taken
             for taken, guest in pairs
@@ -144,7 +142,7 @@ class HomeCluster:
 
     def list_twice(self) -> list[Taken]:
         """Return the guests that are recorded as active at both sites."""
-        records = absences.parse_all(own_properties.read(query_cluster(self.host).records, absences.BLOCK))
+        records = absences.parse_all(own_properties.read(LiveCluster(self.host).require().records, absences.BLOCK))
         return [Taken(guest=each.guest, uuid=key, turn=each.turn) for key, each in records.items() if each.is_twice]
 
     def record_twice(self, taken: Taken, *, is_twice: bool) -> None:
@@ -166,9 +164,7 @@ class HomeCluster:
 
     def stop_unrecorded(self, guest: str, taken: Taken) -> None:
         """Keep a guest stopped that the standby has, and leave its damaged record as it is."""
-        stopped: list[str] = []
-        self._apply(lambda root: stopped.append(self._keep_stopped(root, guest)), stops=True)
-        self._alert_stop(stopped[-1], taken)
+        self._alert_stop(self._apply(lambda root: self._keep_stopped(root, guest), stops=True), taken)
 
     def _keep_stopped(self, root: Element, guest: str) -> str:
         """Write the stop, and return the guest; nothing if it was kept stopped for another reason."""
@@ -179,14 +175,15 @@ class HomeCluster:
         kept_stopped.stop_resources(root, [guest], note=self.note)
         return stopped
 
-    def _apply(self, edit: Callable[[Element], None], *, stops: bool) -> None:
-        status = safety.query_status(self.host)
+    def _apply(self, edit: Callable[[Element], Result], *, stops: bool) -> Result:
+        live = LiveCluster(self.host)
         # A stop waits for no fencing: one that gets lost is made again within a minute.
-        if not (stops and status.is_quorate):
-            safety.refuse_without_majority(self.host, status)
-        cib.apply_edit(self.host, edit)
+        if not (stops and live.status.is_quorate):
+            safety.refuse_without_majority(live)
+        result = live.edit(edit)
         if not stops:
             safety.confirm_majority(self.host)
+        return result
 
     def _alert_stop(self, stopped: str, taken: Taken) -> None:
         if stopped:
@@ -200,7 +197,7 @@ class HomeCluster:
         self, verb: str, guest: str, kind: ClaimKind, *, wait_s: float = 0.0, is_background: bool = False
     ) -> AbstractContextManager[None]:
         """Be the only step of a switch that works on a guest. Raises HeldError after that many seconds."""
-        nodes = safety.list_online(safety.query_status(self.host))
+        nodes = LiveCluster(self.host).list_online()
         return claim_guest(
             self.host,
             verb,
@@ -254,10 +251,9 @@ class HomeCluster:
 
     def clear_failures(self, *guests: str) -> None:
         """Have the cluster forget the starts that the agent has refused, of those guests that are stopped."""
-        live = query_cluster(self.host)
-        status = safety.query_status(self.host)
-        for seen in filter(None, map(status.resource, guests)):
-            if not seen.nodes and seen.name in failures.list_failed(live, status, seen.name):
+        live = LiveCluster(self.host).require()
+        for seen in filter(None, map(live.status.resource, guests)):
+            if not seen.nodes and seen.name in failures.list_failed(live, seen.name):
                 failures.clear(self.host, seen.name, timeout=CLEAR_TIMEOUT_S)
 
     def give_back(self, guest: str) -> None:
@@ -274,7 +270,7 @@ class HomeCluster:
             if target_role.is_stopped(live, own) and not kept_stopped.is_kept_stopped(root, guest):
                 target_role.write(root, guest, target_role.STARTED)
 
-        cib.apply_edit(self.host, let_run)
+        LiveCluster(self.host).edit(let_run)
         wait = functools.partial(arrival.wait_in_cluster, self.host, self.name)
         return arrival.wait_for_arrival(
             self.host,

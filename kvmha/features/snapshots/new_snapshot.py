@@ -15,6 +15,7 @@ from kvmha.actions.guest_data import snapshot_volumes, thin_replicas
 from kvmha.actions.guest_data.freeze import FrozenGuest, has_agent, may_freeze
 from kvmha.actions.guest_data.snapshot_create import NewSnapshot, SnapshotMaker, choose_date
 from kvmha.actions.pools import held_disks
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.snapshots import snapshot_images, snapshot_records
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.features.snapshots.snapshot_records import SnapshotRecord, SnapshotRecords
@@ -30,7 +31,6 @@ from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, DiskSnapshot
 from kvmha.policy.thin_room import KEEP_LIMIT_PERCENT
 from kvmha.store.files import BEGUN_SNAPSHOTS
 from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.pacemaker import cib
 
 NO_LABEL = SnapshotRecord()
 
@@ -62,7 +62,7 @@ def snapshot_guest(
         ) as operation,
         contextlib.ExitStack() as held,
     ):
-        document = operation.check_unfinished(cib.query_document(host))
+        document = operation.check_unfinished(LiveCluster(host).document)
         images = GuestImages(host, document, guest)
         frozen = None
         if images.identity is not None and _may_freeze(host, guest) and has_agent(images.libvirt, images.identity):

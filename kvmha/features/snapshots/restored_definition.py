@@ -6,6 +6,7 @@ from kvmha.actions.guest_config import change, renamed_definition
 from kvmha.actions.guest_config.change import GuestChange
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
 from kvmha.actions.guest_data import guest_files, live_cluster
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.snapshots.snapshot_records import SnapshotRecord
 from kvmha.firmware import paths
@@ -72,7 +73,7 @@ class RestoredDefinition:
                     )
                 )
         if self._kept:
-            self._store = GuestStore(host, document, options)
+            self._store = GuestStore(LiveCluster(host, document), options)
             self._store.check(self._plan())
         self._report(document)
 
@@ -80,7 +81,7 @@ class RestoredDefinition:
         store = self._store
         return change.plan_update(
             self._host,
-            store.live,
+            store.live.document,
             store.described,
             self._guest,
             self._kept,

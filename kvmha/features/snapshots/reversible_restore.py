@@ -16,6 +16,7 @@ from kvmha.actions.guest_config import generation_id
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data import overwritten_disks
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.snapshots.cluster_snapshots import ClusterSnapshots, ListedSnapshot
 from kvmha.features.snapshots.new_snapshot import log_snapshot
@@ -27,7 +28,6 @@ from kvmha.nodes import own_name
 from kvmha.policy.disk_snapshots import UNDO
 from kvmha.record import Record
 from kvmha.remedy import about, advise, join, without_subject
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Document, kept_stopped
 
 ABORT = "--abort"
@@ -65,7 +65,7 @@ def restore_snapshot(
     with operate(
         host, "snapshot restore", guest, details=snapshot.id, remedy=remedy, is_dry_run=is_dry_run
     ) as operation:
-        document = operation.check_unfinished(cib.query_document(host))
+        document = operation.check_unfinished(LiveCluster(host).document)
         earlier = _find_earlier(host, document, listed, options, is_wanted=with_definition)
         restore = SnapshotRestore(host, operation, document, snapshot, earlier)
         if listed.record is not None and earlier is None and describe_changes(document, guest, listed.record):
@@ -121,7 +121,7 @@ def taken_back_on_failure(host: Host, operation: Operation, guest: str, options:
 
 def _is_to_take_back(host: Host, operation: Operation, guest: str) -> bool:
     with contextlib.suppress(CommandError):
-        return operation.has_changed and kept_stopped.read_undo(cib.query_document(host).root, guest) is not None
+        return operation.has_changed and kept_stopped.read_undo(LiveCluster(host).root, guest) is not None
     return False
 
 
@@ -130,12 +130,12 @@ def abort_restore(host: Host, guest: str, options: ChangeOptions) -> None:
     with operate(
         host, "snapshot restore", guest, details=ABORT, remedy=TAKEN_BACK_LATER, is_dry_run=options.is_dry_run
     ) as operation:
-        safety.refuse_without_majority(host, safety.query_status(host))
+        safety.refuse_without_majority(LiveCluster(host))
         _take_back(host, operation, guest, options)
 
 
 def _take_back(host: Host, operation: Operation, guest: str, options: ChangeOptions) -> None:
-    document = operation.check_unfinished(cib.query_document(host))
+    document = operation.check_unfinished(LiveCluster(host).document)
     undo = kept_stopped.read_undo(document.root, guest)
     if undo is None:
         raise UserError(about(guest, "has no unfinished restore that has kept its old state"))

@@ -21,6 +21,7 @@ from kvmha.actions.guest_data.overwritten_disks import GuestDisk
 from kvmha.actions.guest_data.thin_replicas import ReplicatedDisk
 from kvmha.actions.pools import held_disks, waiting_writes
 from kvmha.cluster.state import cluster_source
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, advise_again
 from kvmha.features.snapshots import snapshot_images
 from kvmha.features.snapshots.cluster_snapshots import ClusterSnapshots, ListedSnapshot, find_node
@@ -40,7 +41,6 @@ from kvmha.storage import layers
 from kvmha.tools.block import lvm
 from kvmha.tools.block.lvm import ThinPool
 from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Document, kept_stopped, move_constraint, pool_disks
 from kvmha.tools.pacemaker.cib.kept_stopped import Undo
 from kvmha.tools.qemu import qemu_nbd
@@ -276,7 +276,7 @@ class SnapshotRestore:
             overwritten_disks.keep_stopped(host, guest, note, self._order, self._undo)
             guest_watch.wait_until_stopped(host, guest, timeout=STOP_LIMIT_S, for_disks=True)
             # The agent writes it into the definition if the guest has come to other images.
-            if GuestImages(host, cib.query_document(host), guest, as_defined=True).disks != self._defined:
+            if GuestImages(host, LiveCluster(host).document, guest, as_defined=True).disks != self._defined:
                 raise UserError(
                     about(guest, "not restored: its disks have changed in the meantime (run the command again)")
                 )

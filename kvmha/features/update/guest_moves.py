@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import operate
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.drain import CLAIM_WAIT_S, Drain, claim_node, name_other_domains, plan_drain, undrain
@@ -17,7 +18,6 @@ from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import MIGRATE, READ, describe
 from kvmha.policy.migration_preflight import RETURNS
 from kvmha.remedy import about, without_subject
-from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 
 IDLE_LIMIT_S = 600.0
@@ -38,7 +38,7 @@ class GuestMoves:
 
     def finish_interrupted_moves(self, guests: Iterable[str]) -> None:
         """Wait for the moves that a killed run has begun, and clean up after them. Raises CommandError."""
-        crm_resource.wait_idle(self.host, timeout=IDLE_LIMIT_S)
+        LiveCluster(self.host).wait_until_idle(timeout=IDLE_LIMIT_S)
         remove_orphaned_moves(self.host, guests, timeout=IDLE_LIMIT_S)
 
     def names_on(self, node: str) -> tuple[str, ...]:
@@ -47,7 +47,7 @@ class GuestMoves:
 
     def existing(self, guests: Iterable[str]) -> tuple[str, ...]:
         """Return those guests that nobody has removed or stopped meanwhile."""
-        live = cib.parse(cib.query(self.host))
+        live = LiveCluster(self.host).records
         resources = filter(None, map(live.resource, guests))
         return tuple(
             resource.id for resource in resources if live.effective(resource).meta.get("target-role") != "Stopped"
@@ -58,7 +58,7 @@ class GuestMoves:
         context = MigrationContext(self.host)
         status = context.status.node(node)
         if status is not None and status.is_standby:
-            crm_resource.wait_idle(self.host, timeout=IDLE_LIMIT_S)
+            LiveCluster(self.host).wait_until_idle(timeout=IDLE_LIMIT_S)
             remaining = self.names_on(node)
         else:
             with claim_node(self.host, node, self.reporter.progress, waits=True) as (context, _operation):

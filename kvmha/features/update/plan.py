@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 
 from kvmha.cluster.state import cluster_source, preconditions, service_targets
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.drain import plan_drain
@@ -17,9 +18,6 @@ from kvmha.policy.drill_gates import Gate
 from kvmha.policy.update_plan import DEFAULT_BOOT_S, NodeUpdatePlan, order_nodes
 from kvmha.remedy import without_subject
 from kvmha.tools.network.service_clients import ProbeTarget
-from kvmha.tools.pacemaker import cib, crm_mon
-
-STATUS_TIMEOUT_S = 30.0
 
 ALL_NODES_TIMEOUT_S = 2 * node_packages.REFRESH_TIMEOUT_S
 
@@ -131,13 +129,13 @@ def choose_nodes(host: Host, node: str | None) -> tuple[str, ...]:
 
 def query_nodes(host: Host) -> tuple[str, ...]:
     """Return the names of the nodes that run corosync. Raises UserError if no cluster answers, CommandError."""
-    status = crm_mon.require(host, timeout=STATUS_TIMEOUT_S)
+    status = LiveCluster(host).require_status()
     return tuple(member.name for member in status.nodes if not member.is_guest and member.kind != "remote")
 
 
 def find_services(host: Host, watched: Iterable[ProbeTarget]) -> tuple[ProbeTarget, ...]:
     """Return the services and addresses that are queried during an update. Raises CommandError, UserError."""
-    live = cib.parse(cib.query(host))
+    live = LiveCluster(host).records
     described, _problems = cluster_source.read_applied_description(live)
     addresses = service_targets.find_addresses(live, cluster_source.gather_live_snapshot(host))
     return service_targets.find_targets(described, addresses, watched)

@@ -155,16 +155,6 @@ def query(host: Host, *, timeout: float) -> ClusterStatus | None:
     return parse(done.out) if done.rc == 0 else None
 
 
-def require(host: Host, *, timeout: float, remedy: str = "run kvmha on a cluster node, as root") -> ClusterStatus:
-    """Ask the cluster before a command begins its work. Raises UserError where no cluster answers."""
-    from kvmha.errors import UserError
-
-    status = query(host, timeout=timeout)
-    if status is None:
-        raise UserError(NO_CLUSTER, remedy)
-    return status
-
-
 def query_again(host: Host, *, timeout: float) -> ClusterStatus:
     """Ask the cluster in the middle of the work. Raises CommandError where no cluster answers."""
     from kvmha.host import CommandError

@@ -22,7 +22,7 @@ def wait_idle(host: Host, *, timeout: float) -> None:
     """Wait until the cluster has nothing to do any more. Raises CommandError when that takes longer.
 
     Its exit code is then 124. It sleeps two seconds before each look, also before the first (wait_till_stable in
-    crm_resource_runtime.c, 2.1 and 3.0). That covers a change which is still on its way; ``rest`` is for any other.
+    crm_resource_runtime.c, 2.1 and 3.0). That covers a change which is still on its way; no other needs the sleep.
 
     Since version 2.1.7 crm_resource also waits for what has begun, and Pacemaker keeps the record of a begun monitor
     whose first result is not 0 (pull requests 3256 and 3041 of ClusterLabs/pacemaker). Beside a guest that runs with a

@@ -16,9 +16,8 @@ class _BusyError(Exception):
     """Something migrates."""
 
 
-def is_quiet(host: Host, live: Document | None = None) -> bool:
-    """Tell whether nothing migrates in a CIB, by default the live one, or is about to. Raises CommandError."""
-    live = live or cib.query_document(host)
+def is_quiet(host: Host, live: Document) -> bool:
+    """Tell whether nothing migrates in a CIB, or is about to. Raises CommandError."""
     pending = (each for each in node_status.operation_results(live.root) if each.rc == node_status.PENDING)
     if any(each.operation.startswith("migrate") for each in pending):
         return False

@@ -30,7 +30,7 @@ def asked(mocker):
     context = SimpleNamespace(
         host=FakeHost(), check_node=lambda name: name, nodes=(), guests_on=lambda _node: (), access=None, document=None,
         status=SimpleNamespace(node=lambda _name: status, resources=()),
-        cib=SimpleNamespace(properties={}, colocations=(), primitives=tuple, effective=None),
+        records=SimpleNamespace(properties={}, colocations=(), primitives=tuple, effective=None),
     )  # fmt: skip
     plan = drain_plan.DrainPlan(
         items=(), refusals=(drain_plan.StuckGuest(guest="web2", reasons=("n2: short of 1.0 GiB for web2",)),),
@@ -77,7 +77,9 @@ def seen_from_elsewhere(**scores: str):
         )
         for name, score in scores.items()
     )  # fmt: skip
-    return SimpleNamespace(host=FakeHost(), here="n9", cib=cib.parse(WITH_REPLICA), status=SimpleNamespace(nodes=nodes))
+    return SimpleNamespace(
+        host=FakeHost(), here="n9", records=cib.parse(WITH_REPLICA), status=SimpleNamespace(nodes=nodes)
+    )
 
 
 @pytest.mark.parametrize(

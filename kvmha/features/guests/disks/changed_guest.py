@@ -11,12 +11,13 @@ from kvmha.actions.admission import conflicts, limits, safety
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config import change
 from kvmha.actions.guest_config.change import GuestChange
-from kvmha.actions.guest_config.guest_store import ChangeOptions, query_cluster
+from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.pools import held_disks
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.actions.pools.storage import PoolStorage
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.description.guest_sizes import drbd_resource
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.features.guests.live_guest import LiveGuest
 from kvmha.host import CommandError, Host
@@ -29,7 +30,6 @@ from kvmha.tools.domain.disks import Disk, parse_disks, read_disk
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.disk_changes import CHANGE_LIMIT, STALE_OWNER, forget_device_argv
 from kvmha.tools.libvirt.start_objects import SECRET
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element
 
 if TYPE_CHECKING:
@@ -62,9 +62,7 @@ class GuestDisks(LiveGuest):
     def read(self) -> None:
         """Ask the cluster and libvirt again."""
         super().read()
-        self.pools = ClusterPools(
-            self.host, self.live.records, self.store.described, self.store.status, self.options.report
-        )
+        self.pools = ClusterPools(self.live, self.store.described, self.options.report)
         self.defined = {disk.target: disk for disk in parse_disks(self.xml)}
         self.running = {disk.target: disk for disk in parse_disks(self.running_xml)} if self.node else {}
 
@@ -126,7 +124,7 @@ class GuestDisks(LiveGuest):
     def choose_node(self) -> str:
         """Return the node that works on the disks: where the guest runs, or where it could start at once."""
         allowed = self.allowed_nodes
-        online = (node for node in self.store.status.nodes if node.is_online and not node.is_standby)
+        online = (node for node in self.live.status.nodes if node.is_online and not node.is_standby)
         resources = [name for disk in self.defined.values() if (name := self.find_drbd(name_source(disk)))]
         here = self.pools.access.here
         ready = sorted(
@@ -191,7 +189,7 @@ class GuestDisks(LiveGuest):
         """Return the change to a definition. The guest stays tied to all DRBD resources but the ``released`` ones."""
         return change.plan_update(
             self.host,
-            self.live,
+            self.live.document,
             self.store.described,
             self.name,
             xml,
@@ -251,7 +249,7 @@ class GuestDisks(LiveGuest):
     def abandon(self, disk: PoolDisk) -> None:
         """Give up a disk that the guest has never written to alone."""
         settle = functools.partial(self.pools.storage(disk.pool).settle, disk=disk)
-        cib.apply_edit(self.host, self.plan_release(self.xml, disk.source, settle).apply)
+        self.live.edit(self.plan_release(self.xml, disk.source, settle).apply)
 
     def end_work(self, disk: PoolDisk, **changes: FieldOf[PoolDisk]) -> None:
         """End a command's work on a disk, after its result is reported: from here on the same command begins again."""
@@ -276,5 +274,5 @@ class GuestDisks(LiveGuest):
 def claim_guest(host: Host, name: str, options: ChangeOptions, *words: str) -> Iterator[GuestDisks]:
     """Give a guest within the frame of a command with these words. Raises UserError."""
     with operate(host, options.command, name, details=" ".join(words), is_dry_run=options.is_dry_run) as operation:
-        change.read_kept_definition(query_cluster(host), name)
+        change.read_kept_definition(LiveCluster(host).require().document, name)
         yield GuestDisks(host, name, options, operation)

@@ -27,7 +27,7 @@ def grow_disk(host: Host, name: str, word: str, size_text: str, options: ChangeO
         raise UserError(about(name, f'not valid: "{size_text}" (expected a size such as 60G, or +10G)')) from None
     with claim_guest(host, name, options, word, size_text) as guest:
         target = guest.find_target(word)
-        guest.operation.check_unfinished(guest.live, disk=target)
+        guest.operation.check_unfinished(guest.live.document, disk=target)
         disk = guest.find_disk(target)
         guest.refuse_jobs()
         guest.refuse_foreign_use(disk)

@@ -82,7 +82,6 @@ def _keep_holes(guest: GuestDisks, target: str, index: str) -> None:
 
 def switch(guest: GuestDisks, disk: PoolDisk, planned: GuestChange) -> None:
     """Pause the guest, and store the definition that names its copy. ``end`` has to follow in any case."""
-    host = guest.host
     libvirt = guest.libvirt
     identity = guest.identity
     watch = RunWatch(guest.live.root, guest.name)
@@ -102,7 +101,7 @@ def switch(guest: GuestDisks, disk: PoolDisk, planned: GuestChange) -> None:
             )
         planned.apply(root)
 
-    cib.apply_edit(host, allow)
+    guest.live.edit(allow)
     libvirt.pause_for_switch(identity)
     mirror = disk_elements.find_mirror(libvirt.query_running(identity), disk.target)
     done, total = libvirt.query_progress(identity, disk.target)
@@ -110,7 +109,7 @@ def switch(guest: GuestDisks, disk: PoolDisk, planned: GuestChange) -> None:
         raise UserError(
             about(guest.name, f"the copy of {disk.target} is no longer complete, and the guest stays on its old disk")
         )
-    cib.apply_edit(host, store)
+    guest.live.edit(store)
 
 
 def end(guest: GuestDisks, *, is_quiet: bool = False) -> str:

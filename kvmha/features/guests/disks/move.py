@@ -15,6 +15,7 @@ from kvmha.actions.guest_config.change import GuestChange, read_kept_definition
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_config.old_configurations import MOVED
 from kvmha.actions.pools import replica_doubts
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.guests.disks import mirror
 from kvmha.features.guests.disks.changed_guest import DiskOutcome, DiskResult, GuestDisks, claim_guest
@@ -29,7 +30,6 @@ from kvmha.tools.domain import disk_elements, find_attribute
 from kvmha.tools.domain.disk_elements import name_source
 from kvmha.tools.domain.disks import Disk
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, kept_stopped
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from kvmha.tools.qemu import qemu_img
@@ -46,7 +46,7 @@ def move_disk(
     with claim_guest(host, name, options, word, pool) as guest:
         target = guest.find_target(word)
         storage = guest.pools.storage(pool)
-        guest.operation.check_unfinished(guest.live, disk=target)
+        guest.operation.check_unfinished(guest.live.document, disk=target)
         new = guest.find_unfinished(MOVE, target)
         if new is not None and new.pool != storage.pool.name:
             raise guest.refusal(
@@ -68,7 +68,7 @@ def move_disk(
                 f"the same command continues it; to cancel the move, give --cancel instead of {pool}"
             )
             if not _is_defined(guest, new):
-                before = read_kept_definition(guest.live, name)
+                before = read_kept_definition(guest.live.document, name)
                 new = (_move_open if target in guest.running else _move_closed)(guest, new, bandwidth_mib_s)
                 _mark_left(guest, before)
             guest.operation.remedy = SAME_COMMAND
@@ -132,7 +132,7 @@ def _plan(guest: GuestDisks, disk: Disk, pool: str, begun: PoolDisk | None) -> P
         raise guest.refusal(disk.target, limits.ENCRYPTED, "pools do not encrypt their disks")
     guest.refuse_other_nodes(storage)
     storage.refuse_unready()
-    if begun is None and (doubt := replica_doubts.find(guest.pools.live).get(guest.find_drbd(name_source(disk)))):
+    if begun is None and (doubt := replica_doubts.find(guest.live.records).get(guest.find_drbd(name_source(disk)))):
         # The old disk is deleted with both its replicas.
         raise UserError(doubt)
     with image.refusing():
@@ -193,7 +193,7 @@ def _make(guest: GuestDisks, new: PoolDisk, node: str, *, must_be_empty: bool) -
     begun = guest.find_unfinished(MOVE, new.target)
     if begun is not None and (begun.state == DELETING or (must_be_empty and (begun.state != MAKING or begun != new))):
         # It has nothing that the disk which is moved does not have.
-        cib.apply_edit(guest.host, guest.plan(guest.xml, released=[begun.name]).apply)
+        guest.live.edit(guest.plan(guest.xml, released=[begun.name]).apply)
         guest.pools.delete(begun)
         guest.read()
         new = guest.pools.plan(guest.name, new.target, new.size, work=MOVE, pool=new.pool, origin=new.origin).replace(
@@ -253,7 +253,7 @@ def _move_closed(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> Pool
         guest.pools.storage(new.pool).image(new),
         new.size,
         bandwidth_mib_s,
-        lambda: mirror.refuse_new_actions(cib.query_document(guest.host).root, guest.name, watch),
+        lambda: mirror.refuse_new_actions(LiveCluster(guest.host).root, guest.name, watch),
     )
     planned = _plan_switch(guest, new)
 
@@ -267,16 +267,16 @@ def _move_closed(guest: GuestDisks, new: PoolDisk, bandwidth_mib_s: int) -> Pool
             )
         planned.apply(root)
 
-    cib.apply_edit(guest.host, store)
+    guest.live.edit(store)
     guest.read()
     return new
 
 
 def _mark_left(guest: GuestDisks, before: StoredDefinition) -> None:
     """Keep an older configuration from starting the guest on its old disk."""
-    marks = left_disks.compare(before, read_kept_definition(guest.live, guest.name))
+    marks = left_disks.compare(before, read_kept_definition(guest.live.document, guest.name))
     left_disks.keep(guest.host, marks)
-    if not all(node.is_online for node in guest.store.status.nodes):
+    if not all(node.is_online for node in guest.store.live.status.nodes):
         for mark in marks:
             left_disks.write_beside(guest.host, mark)
 
@@ -290,9 +290,9 @@ def _finish(guest: GuestDisks, new: PoolDisk) -> None:
         guest.pools.edit(root, new, work="", work_size=0, origin="")
 
     if new.origin in map(name_source, guest.defined.values()):
-        cib.apply_edit(guest.host, done)
+        guest.live.edit(done)
     else:
-        cib.apply_edit(guest.host, guest.plan_release(guest.xml, new.origin, done).apply)
+        guest.live.edit(guest.plan_release(guest.xml, new.origin, done).apply)
         guest.demote_closed(new.origin)
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import contextlib
 import functools
 
-from kvmha.actions.admission import libvirt_access, safety
+from kvmha.actions.admission import libvirt_access
 from kvmha.actions.command_frame.unfinished import format_continuation
 from kvmha.actions.guest_config import change
-from kvmha.actions.guest_config.guest_store import query_cluster
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.features.guests import overview
 from kvmha.features.guests.overview import GuestOverview
@@ -57,16 +57,16 @@ class DiskOverview(Record):
 
 def list_disks(host: Host, name: str = "") -> list[DiskOverview]:
     """Return the disks of one guest, which may have been removed, or of all. Raises UserError."""
-    live = query_cluster(host)
-    guests = overview.list_guests(host, live, safety.query_status(host), only=name)
+    live = LiveCluster(host).require()
+    guests = overview.list_guests(live, only=name)
     made = pool_disks.read(live.records)
     names = sorted({*(guest.name for guest in guests), *(disk.guest for disk in made.values())})
     if name and name not in names:
         raise no_such("guest", name, names)
-    definitions = {guest.name: _read_definition(host, live, guest) for guest in guests}
+    definitions = {guest.name: _read_definition(host, live.document, guest) for guest in guests}
     shown = [guest for guest in guests if name in ("", guest.name) and definitions[guest.name]]
     libvirt.import_binding()
-    calls = [functools.partial(_query_sizes, host, live, guest, definitions[guest.name]) for guest in shown]
+    calls = [functools.partial(_query_sizes, host, live.document, guest, definitions[guest.name]) for guest in shown]
     by_source = {disk.source: disk for disk in made.values()}
     rows = []
     for guest, sizes in zip(shown, host.call_in_parallel(calls, what="libvirt", timeout=TIMEOUT_S)):

@@ -12,7 +12,6 @@ from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, name_source
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
-from kvmha.tools.pacemaker import cib
 
 POLL_S = 0.2
 
@@ -21,7 +20,7 @@ def remove_disk(host: Host, name: str, word: str, options: ChangeOptions, *, tim
     """Remove a disk, waiting so long for the guest. Raises UserError, CommandError."""
     with claim_guest(host, name, options, word) as guest:
         target = guest.find_target(word)
-        guest.operation.check_unfinished(guest.live, disk=target)
+        guest.operation.check_unfinished(guest.live.document, disk=target)
         guest.refuse_jobs()
         source = _find_half_removed(guest, target) or name_source(guest.find_disk(target))
         made = guest.pools.find_by_source(source)
@@ -36,7 +35,7 @@ def remove_disk(host: Host, name: str, word: str, options: ChangeOptions, *, tim
             if made is not None and target not in guest.defined and not is_open:
                 guest.abandon(made)
             else:
-                cib.apply_edit(host, first.apply)
+                guest.live.edit(first.apply)
             if is_open and bus not in FIXED_BUSES:
                 _detach(guest, target, source, timeout_s)
     outcome = DiskOutcome(
@@ -68,7 +67,7 @@ def _find_half_removed(guest: GuestDisks, target: str) -> str:
     if (made := guest.find_unfinished(REMOVE, target) or guest.find_unfinished(ADD, target)) is not None:
         return made.source
     # A disk that kvmha has not made has no record.
-    current = change.read_kept_definition(guest.live, guest.name)
+    current = change.read_kept_definition(guest.live.document, guest.name)
     for earlier in guest.store.history(guest.name).revisions(guest.identity.name, current)[1:2]:
         source = disk_elements.find_source(earlier.xml, target)
         if source not in map(name_source, guest.defined.values()) and not guest.pools.find_by_source(source):
@@ -106,5 +105,5 @@ def _detach(guest: GuestDisks, target: str, source: str, timeout_s: float) -> No
         raise UnfinishedError(with_remedy(about(guest.name, f"{reason}. {state}"), remedy))
     if source in map(name_source, guest.defined.values()):
         raise UnfinishedError(about(guest.name, f"its definition has {source} again, but the running guest does not"))
-    cib.apply_edit(guest.host, guest.plan_release(guest.xml, source).apply)
+    guest.live.edit(guest.plan_release(guest.xml, source).apply)
     guest.demote_closed(source)

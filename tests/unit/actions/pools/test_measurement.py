@@ -13,6 +13,7 @@ from kvmha.actions.pools.drbd_storage import DrbdStorage
 from kvmha.actions.pools.measurement import measure_pools
 from kvmha.actions.status.pool_status import with_pools
 from kvmha.cluster.description.fields import Pool
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.metrics.protection_collector import add_pools
 from kvmha.features.metrics.samples import Samples, render
 from kvmha.host import CommandError, CommandTimeout, Completed
@@ -62,7 +63,9 @@ class Node(FakeHost):
         nodes = tuple(NodeStatus(name=n, is_online=n != offline, is_unclean=False, is_standby=False) for n in names)
         status = ClusterStatus(is_quorate=True, nodes=nodes, resources=())
         described = SimpleNamespace(pools=pools, nodes=nodes, timing=SimpleNamespace(patience=1))
-        measure_pools(ClusterPools(self, self.live, described, status, print))
+        live = LiveCluster(self, SimpleNamespace(text="", records=self.live))
+        live._status = status
+        measure_pools(ClusterPools(live, described, print))
         return self.points(*pools)
 
     def status(self, *pools):

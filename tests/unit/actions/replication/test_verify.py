@@ -106,7 +106,7 @@ def test_the_timer_goes_on_after_a_disk_that_fails_each_time(host, mocker):
 def test_a_disk_that_is_never_proven_keeps_no_other_from_its_comparison(host, mocker):
     host.clock += verify_timer.AFTER_BOOT_S
     mocker.patch.object(verify_timer, "_list_own", return_value=["r1", "r9"])
-    mocker.patch.object(verify_timer.cib, "query_document")
+    mocker.patch.object(verify_timer, "LiveCluster")
     mocker.patch.object(verify_timer.comparisons, "read", return_value={})
     unproven = mocker.Mock(is_made_whole=False, nodes=("n1", "n2"), size=1)
     mocker.patch.object(verify_timer.pool_disks, "read", return_value={"r9": unproven})

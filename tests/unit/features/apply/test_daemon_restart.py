@@ -7,6 +7,7 @@ from unittest import mock
 import pytest
 
 from kvmha.actions.guest_config import restart_maintenance
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.apply import daemon_restart, quorum_device
 from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.host_survey import HostSurvey
@@ -29,13 +30,13 @@ class Cluster:
         self.is_restarting = False
         self.plan = mock.Mock(graph=[], changes=[])
         monkeypatch.setattr(cib, "apply_edit", self.edit)
-        monkeypatch.setattr(cib, "query_document", lambda *_, **__: self.document)
+        monkeypatch.setattr(cib, "query", lambda *_, **__: self.document.text)
         monkeypatch.setattr(crm_mon, "query_again", self.query)
         monkeypatch.setattr(crm_simulate, "transition", lambda *_, **__: self.plan)
         monkeypatch.setattr(restart_maintenance, "is_restarting", lambda *_: self.is_restarting)
         self.mark = restart_maintenance.enter_maintenance(self.access)
 
-    def edit(self, _host, edit):
+    def edit(self, _host, edit, **_how):
         self.document = self.document.edited(edit)
 
     def query(self, *_, **__):
@@ -90,7 +91,7 @@ def test_the_maintenance_of_a_later_command_is_left_alone(cluster):
 @pytest.mark.usefixtures("cluster")
 def test_no_node_is_restarted_without_the_third_vote(hosts, monkeypatch):
     hosts.shell.access.host = hosts.shell.host
-    monkeypatch.setattr(daemon_restart, "crm_resource", mock.Mock())
+    monkeypatch.setattr(LiveCluster, "wait_until_idle", mock.Mock())
     monkeypatch.setattr(quorum_device, "query_votes", lambda *_: parse("0 0 Qdevice (votes 1)"))
     with pytest.raises(ApplyError, match="gives no vote"):
         daemon_restart.restart(hosts, ["n2"])

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from kvmha.actions.admission import safety
 from kvmha.actions.admission.author import Author
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.guests import takeover
 from kvmha.tools.pacemaker import cib
 from tests.unit.features.guests.commands import UUID, XML, files_of, kept_domain, refuses, run, stored
@@ -37,9 +37,7 @@ def taken(cluster):
     """The CIB is the one that guest add db1 plans."""
     live = cib.query_document(cluster)
     author = Author(name="root", node="n1", at=1.0)
-    planned = takeover.plan_takeover(
-        cluster, live.root, live.records.resource("db1"), safety.query_status(cluster), author
-    )
+    planned = takeover.plan_takeover(LiveCluster(cluster, live), live.records.resource("db1"), author)
     cluster.root = takeover.predict_takeover(live, planned).copy_tree()
     return cluster
 

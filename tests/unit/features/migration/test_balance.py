@@ -24,7 +24,7 @@ def errors(*, node=NODE, is_quorate=True, update=""):
     if update:
         update_record.write(root, update_run.UpdateRun(began_at=1.0, runner="n1", state=update, nodes=()))
     status = ClusterStatus(is_quorate=is_quorate, nodes=(node,), resources=())
-    return balance.cluster_errors(SimpleNamespace(status=status, cib=cib.parse(cib.format_tree(root))))
+    return balance.cluster_errors(SimpleNamespace(status=status, records=cib.parse(cib.format_tree(root))))
 
 
 def test_what_forbids_all_moves():

@@ -46,7 +46,7 @@ def make_copy(answers):
 def test_a_long_copy_keeps_the_guest_stopped(answers, monkeypatch):
     copy = make_copy(answers)
     ends = []
-    cib.apply_edit.side_effect = lambda _host, edit: edit(None)
+    cib.apply_edit.side_effect = lambda _host, edit, **_how: edit(None)
     monkeypatch.setattr(move_constraint, "hold", lambda root, name, source, *, until: ends.append(until))
     copy._keep_stopped()
     for _ in range(4):

@@ -26,7 +26,7 @@ def begin(answers, **options):
 def judge(answers, move, *nodes, seconds=0, **observation):
     """Return the state of a move that has seen the same for some seconds."""
     answers.show(*nodes, **observation)
-    answers.context.refresh()
+    answers.context.refresh_status()
     for _ in range(seconds):
         move.update_state()
         answers.host.sleep(1.0)

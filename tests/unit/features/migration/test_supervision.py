@@ -33,7 +33,7 @@ class OnItsWay:
 
 
 def watched(host, *moves):
-    context = SimpleNamespace(host=host, refresh=lambda: None)
+    context = SimpleNamespace(host=host, refresh_status=lambda: None)
     active_moves = lambda: [] if all(move.is_over for move in moves) else moves  # noqa: E731
     supervision.wait_for_moves(context, active_moves, supervision.Reporter())
 

@@ -59,7 +59,7 @@ class Target(FakeHost):
 def host(mocker):
     host = Target()
     primitive = mocker.Mock(agent=DRBD_AGENT, params={"drbd_resource": "r0"})
-    host.context = mocker.Mock(host=host, here="n2", **{"cib.primitives.return_value": [primitive]})
+    host.context = mocker.Mock(host=host, here="n2", **{"records.primitives.return_value": [primitive]})
     host.may_act = mocker.patch.object(stalled_resyncs.consent, "may_act", return_value=True)
     host.tell = mocker.patch.object(alert, "tell")
     mocker.patch.object(stalled_resyncs.attrd_updater, "write")
