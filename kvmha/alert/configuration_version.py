@@ -22,7 +22,7 @@ import re
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.host import Host
-from kvmha.store.files import ERA_BEGUN, VERSION_RAISED
+from kvmha.store.files import ERA_BEGUN, JOINED, VERSION_RAISED
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -38,9 +38,6 @@ LAST_ERA = 20
 
 LONE_START = 1000
 """More than the fencings that a part sees while another is away."""
-
-JOINED = "/run/kvmha/joined"
-"""Exists while this node is with others. It gets their configuration in place of its own only when that begins."""
 
 
 def is_alone(status: ClusterStatus) -> bool:
@@ -66,7 +63,7 @@ def raise_version(host: Host, *, accepts_loss: bool = False) -> None:
     version = _query_version(host)
     if accepts_loss and version // ERA < LAST_ERA:
         step = ERA - version % ERA
-    elif accepts_loss or not (host.exists(JOINED) or VERSION_RAISED.exists(host)):
+    elif accepts_loss or not (JOINED.exists(host) or VERSION_RAISED.exists(host)):
         step = LONE_START
     else:
         step = 1

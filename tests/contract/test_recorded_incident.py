@@ -159,7 +159,7 @@ def test_the_report_is_on_every_node_and_a_node_that_was_away_gets_it_later(sent
     host = power_cut()
     (incident,) = writer.write_due_reports(host)
     assert [(node, given["id"]) for node, given in host.given] == [("n3", incident.id)]
-    path = f"{store.FOLDERS[0]}/{incident.id}"
+    path = f"{store.FOLDERS[0].path}/{incident.id}"
     assert (host.permissions[f"{path}.json"], host.permissions[f"{path}.html"]) == (0o600, 0o600)
     host.commands[crm_mon.ARGV] = host.commands[crm_mon.ARGV].replace('online="false"', 'online="true"')
     assert writer.write_due_reports(host) == ()

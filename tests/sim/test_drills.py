@@ -9,7 +9,7 @@ import pytest
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import ABORTED, ERROR, PASSED
-from kvmha.features.drill.faults import STATES
+from tests.places import FAULT_STATES
 from tests.sim import driver, faults, invariants
 from tests.sim.guests import END
 from tests.sim.tools import timers
@@ -49,7 +49,7 @@ def finish(world, runner):
 
 
 def is_noted(world, node="n2"):
-    return any(map(world.nodes[node].files.find, STATES))
+    return any(map(world.nodes[node].files.find, FAULT_STATES))
 
 
 def check_nodes_are_well(world):

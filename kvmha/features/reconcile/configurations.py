@@ -8,14 +8,13 @@ from collections.abc import Callable
 from kvmha import alert
 from kvmha.actions.guest_config import lost_configurations, old_configurations
 from kvmha.alert import configuration_version
-from kvmha.alert.configuration_version import JOINED
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
 from kvmha.nodes.members import query_members
 from kvmha.storage import left_disks
-from kvmha.store.files import OWN_CIB, SHARED_CIB
+from kvmha.store.files import JOINED, OWN_CIB, SHARED_CIB
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.pacemaker import cib
@@ -39,11 +38,11 @@ def follow_configuration(context: MigrationContext, say: Callable[[str], None]) 
     if away and away.intersection(query_members(host, timeout=TIMEOUT_S)):
         return False
     try:
-        if not is_alone and not host.exists(JOINED):
+        if not is_alone and not JOINED.exists(host):
             _keep_if_lost(context, live, say)
-            host.write(JOINED, "")
+            JOINED.write_text(host)
         if is_alone:
-            host.remove(JOINED)
+            JOINED.remove(host)
         else:
             configuration_version.forget_raise(host)
         if away:

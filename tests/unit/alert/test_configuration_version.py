@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.alert import configuration_version
-from kvmha.alert.configuration_version import ERA, JOINED, LAST_ERA, give_way, may_win, raise_version
-from kvmha.store.files import VERSION_RAISED
+from kvmha.alert.configuration_version import ERA, LAST_ERA, give_way, may_win, raise_version
+from kvmha.store.files import JOINED, VERSION_RAISED
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus, ResourceStatus
 from tests.fakes import FakeHost
@@ -40,7 +40,7 @@ def raised(monkeypatch):
         monkeypatch.setattr(configuration_version, "_write_version", lambda _host, new: versions.append(new))
         host = FakeHost()
         if was_joined:
-            host.write(JOINED, "")
+            host.write(JOINED.path, "")
         for _ in range(times):
             raise_version(host, accepts_loss=accepts_loss)
         return versions[-1]

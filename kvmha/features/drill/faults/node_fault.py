@@ -114,7 +114,7 @@ def _execute(host: Host, fault: Fault, plan: FaultPlan) -> InjectedFault:
         )
         return InjectedFault(at=host.wall_clock() + of_host.ANSWER_DELAY_S, message=plan.message)
     if plan.is_late:
-        host.write(DRILL_INPUT.path, plan.given)
+        DRILL_INPUT.write_text(host, plan.given)
         argv = ("sh", "-c", f'exec "$@" <{DRILL_INPUT.path}', "late", *plan.act)
         late = systemctl.transient_argv(LATE_UNIT)
         if plan.is_timed:

@@ -12,6 +12,7 @@ from kvmha.features.drill import orphaned, revert
 from kvmha.host import SIGTERM
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.failover_timeline import Moment
+from kvmha.store.files import DRILL_RECORDS
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
 from tests import replies
 from tests.fakes import FakeHost
@@ -148,7 +149,7 @@ def test_a_broken_file_hides_no_other_one(host, capsys):
 
 
 def test_the_oldest_ones_go_with_all_their_files(host, monkeypatch):
-    monkeypatch.setattr(drill_store, "MAX_DRILLS", 1)
+    monkeypatch.setitem(vars(DRILL_RECORDS), "most_entries", 1)
     for name in ("1-old", "2-new"):
         for suffix in ("html", "xml", "log", "journals"):
             host.files[drill_store.file_path(name, suffix)] = b"x"

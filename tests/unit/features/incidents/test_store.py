@@ -10,6 +10,7 @@ from kvmha.cli.main import main
 from kvmha.features.incidents import store
 from kvmha.features.incidents.store import Incident
 from kvmha.record import plain
+from kvmha.store.files import INCIDENTS
 from tests.fakes import FakeHost
 
 AT = 1_800_000_000.0
@@ -25,7 +26,7 @@ def host():
 
 
 def test_the_oldest_reports_go(host, monkeypatch):
-    monkeypatch.setattr(store, "MAX_REPORTS", 2)
+    monkeypatch.setitem(vars(INCIDENTS), "most_entries", 2)
     for number in (1, 2):
         store.write_incident(host, INCIDENT.replace(id=f"2027011{5 + number}T080000-n2"), "<html>")
     assert [incident.id for incident in store.read_incidents(host)] == ["20270117T080000-n2", "20270116T080000-n2"]
@@ -33,7 +34,7 @@ def test_the_oldest_reports_go(host, monkeypatch):
 
 
 def test_a_report_of_a_later_version_is_read_and_a_damaged_one_is_left_out(host):
-    folder = store.FOLDERS[0]
+    folder = INCIDENTS.path
     host.files[f"{folder}/{ID}.json"] = json.dumps({**plain(INCIDENT), "later": 1}).encode()
     host.files[f"{folder}/20270116T080000-n2.json"] = b'{"id": '
     assert list(store.read_incidents(host)) == [INCIDENT]
