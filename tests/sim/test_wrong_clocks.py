@@ -224,3 +224,18 @@ def test_a_wrong_clock_is_named_and_holds_up_no_command(ahead_s, name):
     clocks.correct_all(world)
     let_hosts_compare(world)
     assert describe("n1") == describe("n2") == []
+
+
+# --------------------------------------------------------------------- monitors
+
+
+@for_each_error("days behind")
+def test_a_guest_that_crashes_after_a_jump_of_its_hosts_clock_is_restarted(ahead_s):
+    world = clusters.three_nodes()
+    world.guests.allow("db1", END)
+    world.kvmha("n1", "guest restart db1", rc=0)
+    world.sleep(20)
+    clocks.set_wrong(world, "n2", ahead_s)
+    next(each for each in invariants.find_qemus(world) if each.name == "db1").process.end()
+    assert world.wait_until(lambda: "db1" in invariants.find_places(world), 90), world.story()
+    clocks.correct_all(world)

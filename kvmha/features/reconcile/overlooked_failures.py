@@ -1,0 +1,38 @@
+"""Have a resource probed again whose monitor has failed after this node's clock was set back.
+
+The scheduler orders the results of one monitor by their times (sort_op_by_callid in Pacemaker's lib/pengine, seen with
+2.1.5). So it takes the earlier success for the last result, and recovers nothing. The probe replaces that history.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+
+from kvmha.features.migration.context import MigrationContext
+from kvmha.tools.pacemaker import consent, crm_resource
+from kvmha.tools.pacemaker.cib import Element, node_status
+from kvmha.tools.pacemaker.cib.node_status import DEGRADED, RUNNING
+from kvmha.tools.pacemaker.quiet_edit import is_quiet
+
+TIMEOUT_S = 30.0
+
+
+def probe_again(context: MigrationContext, say: Callable[[str], None]) -> bool:
+    """Do that; tell whether there was no such resource. Raises CommandError."""
+    overlooked = _find_overlooked(context.document.root, context.here)
+    names = [name for name in overlooked if consent.may_act(context.document, context.status, name)]
+    for name in names if names and is_quiet(context.host) else ():
+        crm_resource.refresh(context.host, name, node=context.here, timeout=TIMEOUT_S, is_alone=True)
+        say(f"{name}: is probed again, as the cluster has overlooked its failure after the clock was set back")
+    return not names
+
+
+def _find_overlooked(root: Element, node: str) -> Iterator[str]:
+    """Yield each resource whose running monitor has a failure that is dated before the resource's last action."""
+    results = [each for each in node_status.operation_results(root) if each.node == node and each.call > 0]
+    for failure in (each for each in results if each.interval_ms and each.rc not in (*RUNNING, *DEGRADED)):
+        own = [each for each in results if each.resource == failure.resource]
+        actions = [each for each in own if not each.interval_ms]
+        is_hidden = any(each.call == failure.call and each.at > failure.at for each in own)
+        if is_hidden and actions and actions[-1].call < failure.call and actions[-1].at > failure.at:
+            yield failure.resource
