@@ -302,7 +302,9 @@ class Operator:
             points = self._read_points(node)
             # A remedy of several steps is finished first.
             points.sort(key=lambda point: (_comes_last(point), point["name"] != self.mending))
-            advised = [(point["name"], remedy) for point in points for remedy in _list_steps(point)]
+            waits = pauses and not all(map(_comes_last, _list_amiss(points)))
+            due = [point for point in points if not (waits and _comes_last(point))]
+            advised = [(point["name"], remedy) for point in due for remedy in _list_steps(point)]
             new = [(name, remedy) for name, remedy in advised if remedy not in self.typed and self.can_type(remedy)]
             amiss = _list_amiss(points)
             if self.may_have_flaws:
