@@ -397,7 +397,7 @@ WORK = {
     *(f"host.{name}" for name in ("run", "run_interactive", "start", "start_streaming", "kill", "sleep", "poll")),
     *(f"host.{name}" for name in ("write", "rewrite", "remove", "rename", "lock")),
     *(f"access.{name}" for name in ("run", "run_interactive", "follow")),
-    "cib.apply_edit",
+    *(f"{view}.{name}" for view in ("live", "LiveCluster(host)") for name in ("edit", "edit_when_quiet")),
 }
 
 
