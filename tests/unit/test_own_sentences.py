@@ -28,6 +28,10 @@ NO_MESSAGES = {
     ("cluster/state/constraint_trial.py", "<lrm_resource "): "XML",
     ("features/guests/overview.py", "<feature "): "XML",
     ("features/imports/sources.py", "does not exist"): "Proxmox's",
+    ("features/reconcile/has_work.py", "Designated Controller is: "): "crmadmin's",
+    ("features/reconcile/triggers.py", ' epoch="'): "XML",
+    ("features/reconcile/triggers.py", " operation_key="): "XML",
+    ("features/reconcile/triggers.py", "<node_state "): "XML",
     ("actions/backup_store/repository.py", "export "): "a shell's",
     ("policy/drill_gates.py", "timed out"): "ssh's",
 }

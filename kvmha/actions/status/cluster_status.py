@@ -336,7 +336,7 @@ class _Scheduler:
     def prepare_losses(self) -> None:
         """Ask what the simulations of losses begin with, if there will be any; they get an error again."""
         resources = self.source.status.resources if self.source.status is not None else ()
-        has_guests = any(each.nodes and each.agent.replace("::", ":") in GUEST_AGENTS for each in resources)
+        has_guests = any(each.nodes and each.agent in GUEST_AGENTS for each in resources)
         if has_guests and 1 < len(_list_online(self.source)) <= simulation.MAX_NODES:
             with contextlib.suppress(CommandError):
                 _ = self.now
