@@ -12,7 +12,6 @@ from kvmha.features.migration.context import MigrationContext
 from kvmha.tools.pacemaker import consent, crm_resource
 from kvmha.tools.pacemaker.cib import Element, node_status
 from kvmha.tools.pacemaker.cib.node_status import DEGRADED, RUNNING
-from kvmha.tools.pacemaker.quiet_edit import is_quiet
 
 TIMEOUT_S = 30.0
 
@@ -21,7 +20,7 @@ def probe_again(context: MigrationContext, say: Callable[[str], None]) -> bool:
     """Do that; tell whether there was no such resource. Raises CommandError."""
     overlooked = _find_overlooked(context.document.root, context.here)
     names = [name for name in overlooked if consent.may_act(context.document, context.status, name)]
-    for name in names if names and is_quiet(context.host, context.document) else ():
+    for name in names if names and context.is_quiet() else ():
         crm_resource.refresh(context.host, name, node=context.here, timeout=TIMEOUT_S, is_alone=True)
         say(f"{name}: is probed again, as the cluster has overlooked its failure after the clock was set back")
     return not names
