@@ -18,6 +18,7 @@ from kvmha.policy.site_switch import Watch
 from kvmha.store.files import SITE_YAML
 from kvmha.tools.pacemaker import absences, cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, site_records
+from kvmha.tools.pacemaker.cib.target_role import LEAVING
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 
 NOT_SET_UP = f"no second site is set up (add the section site to cluster.yaml, or write {SITE_YAML.path})"
@@ -71,7 +72,7 @@ def _judge_cluster(
 ) -> SiteStatus:
     live = document.records
     if settings.standby:
-        notes = {resource.id: resource.meta.get(kept_stopped.LEAVING, "") for resource in live.primitives()}
+        notes = {resource.id: resource.meta.get(LEAVING, "") for resource in live.primitives()}
         stopped = {name for name, note in notes.items() if note.startswith(kept_stopped.SITE)}
         records = absences.parse_all(own_properties.read(live, absences.BLOCK))
         running = set(running)

@@ -18,6 +18,7 @@ from kvmha.policy.promotion import FAILED_IN_USE, PromotionScores, parse_scores
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Cib, Resource, deferred_moves, is_true, kept_stopped, node_status
 from kvmha.tools.pacemaker.cib.node_status import OperationResult
+from kvmha.tools.pacemaker.cib.target_role import LEAVING
 from kvmha.tools.pacemaker.cib.values import current_role_name
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
@@ -118,7 +119,7 @@ def _resource(
         **_requirements(cib, resource, full, dependencies),
         target_role=cast("ShownRole", full.meta.get("target-role", "Started")),
         is_move_deferred=deferred_moves.MARK in full.meta,
-        is_at_other_site=full.meta.get(kept_stopped.LEAVING, "").startswith(kept_stopped.SITE),
+        is_at_other_site=full.meta.get(LEAVING, "").startswith(kept_stopped.SITE),
         priority=numbers["priority"],
         stickiness=numbers["resource-stickiness"],
         is_movable=is_true(full.meta.get("allow-migrate", "false")),

@@ -18,6 +18,7 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import addresses, disk_elements, error_policy
 from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.libvirt.device_changes import DeviceChanges
 from kvmha.tools.libvirt.disk_changes import CHANGE_LIMIT, NO_SLOT
 from kvmha.tools.pacemaker import node_clocks
@@ -25,6 +26,10 @@ from kvmha.tools.pacemaker.cib import Element as CibElement
 from kvmha.tools.pacemaker.cib import kept_stopped, move_constraint
 
 NO_FREE_SLOT = "the running guest has no free PCI slot"
+
+
+class GuestLibvirt(DeviceChanges, GuestBackup):
+    """The calls of libvirt that change a running guest."""
 
 
 class LiveGuest:
@@ -52,7 +57,7 @@ class LiveGuest:
         self.node = self._find_node()
         """Where the guest runs; empty if it is stopped."""
         uri = libvirt_access.node_uri(host, self.params, self.node) if self.node else libvirt_access.LIBVIRT_URI
-        self.libvirt = DeviceChanges(host, uri, lambda: CHANGE_LIMIT)
+        self.libvirt = GuestLibvirt(host, uri, lambda: CHANGE_LIMIT)
         try:
             self.running_xml = self.libvirt.query_running(self.identity) if self.node else ""
         except CommandError as error:

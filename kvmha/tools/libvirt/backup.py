@@ -11,17 +11,14 @@ are missing or marked as broken, and libvirt says so.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+from typing import Any
+
+from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt import Libvirt, LibvirtError
 from kvmha.tools.libvirt.traced_binding import qemu_binding
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Iterable
-    from typing import Any
-
-    from kvmha.policy.guest import GuestIdentity
 
 BEGIN_LIMIT = 60.0
 """Seconds for the begin of a job: it waits until QEMU has written what the guest has under way."""

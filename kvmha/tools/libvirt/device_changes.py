@@ -7,7 +7,6 @@ import ipaddress
 import json
 
 from kvmha.tools.domain import disk_elements, find_attribute, has_connected_agent
-from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.libvirt.connection import LibvirtError
 from kvmha.tools.libvirt.disk_changes import DiskChanges
 from kvmha.tools.libvirt.traced_binding import qemu_binding
@@ -30,7 +29,7 @@ TRAY_TIMEOUT_S = 5
 AGENT_TIMEOUT_S = 2
 
 
-class DeviceChanges(DiskChanges, GuestBackup):
+class DeviceChanges(DiskChanges):
     """The other devices of a running guest. All methods raise LibvirtError, also if the guest is no longer there."""
 
     def update(self, guest: GuestIdentity, device: Element, *, is_forced: bool = False) -> None:

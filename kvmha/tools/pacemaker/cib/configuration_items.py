@@ -17,7 +17,8 @@ from kvmha.policy.pools import MISSING, POOL_FULL, TOO_SMALL
 from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import records as cib
-from kvmha.tools.pacemaker.cib.kept_stopped import LAST_BACKUP, LEAVING, SNAPSHOT
+from kvmha.tools.pacemaker.cib.kept_stopped import LAST_BACKUP, SNAPSHOT
+from kvmha.tools.pacemaker.cib.target_role import LEAVING
 from kvmha.tools.pacemaker.times import parse_interval_ms, parse_timeout_ms
 
 PROPERTIES = "properties"

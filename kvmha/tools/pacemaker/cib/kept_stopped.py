@@ -8,9 +8,7 @@ from kvmha.errors import UserError
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker.cib import Element, editor, stopped_backups
-
-LEAVING = "kvmha-leaving"
-"""The meta attribute that marks a resource as kept stopped; its value is the note."""
+from kvmha.tools.pacemaker.cib.target_role import LEAVING
 
 REMOVAL = "true"
 """The note of a stop that precedes a removal."""

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from kvmha.tools.pacemaker.cib import Cib, Element, Resource, editor, kept_stopped, stopped_backups
+from kvmha.tools.pacemaker.cib import Cib, Element, Resource, editor, stopped_backups
 
 NAME = "target-role"
 STOPPED: Final = "Stopped"
 STARTED: Final = "Started"
+
+LEAVING = "kvmha-leaving"
+"""The meta attribute that marks a resource as kept stopped (kept_stopped.py); its value is the note."""
 
 
 def is_stopped(live: Cib, resource: Resource) -> bool:
@@ -19,7 +22,7 @@ def is_stopped(live: Cib, resource: Resource) -> bool:
 def write(root: Element, resource: str, role: str | None) -> None:
     """Set a resource's own target-role, or remove it. The block of ``kept_stopped`` stays as it is, and counts more."""
     element = editor.require_element(root, resource)
-    kept = editor.find_element(root, f"{resource}-{kept_stopped.LEAVING}")
+    kept = editor.find_element(root, f"{resource}-{LEAVING}")
     place = 0 if kept is None else element.index(kept)
     if kept is not None:
         element.remove(kept)

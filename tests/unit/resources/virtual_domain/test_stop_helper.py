@@ -70,3 +70,13 @@ def test_the_real_helper_starts_without_libraries():
     argv = (sys.executable, "-IS", stop_helper.BESIDE_LIBRARY, stop_helper.RELEASE_DISKS)
     done = subprocess.run(argv, env=env.to_environ(), capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")
+
+
+def test_the_helper_copies_the_firmware_that_has_changed_since_the_last_monitor(host, libvirt, config, mocker):
+    libvirt.run_guest("web1", UUID)
+    host.files["/vars.fd"] = b"changed"
+    state_file.write(host, firmware_watch.STATE_FILE, "web1", {"file:nvram": "/vars.fd", "trusted": "1"})
+    firmware = mocker.patch("kvmha.firmware.state.GuestFirmware")
+    assert call(host, "stop") == codes.SUCCESS
+    assert firmware.call_args.args[1:] == ("web1", UUID, {"nvram": "/vars.fd"})
+    firmware.return_value.copy_own.assert_called_once_with(is_trusted=True)
