@@ -29,10 +29,9 @@ end date:
   kvmha/features/power/leftovers.py: 1
   kvmha/features/power/node_shutdown.py: 1
   kvmha/features/power/shutdown.py: 1
+  kvmha/tools/pacemaker/cib/editor.py: 1
   kvmha/tools/pacemaker/cib/history_marks.py: 1
-  kvmha/tools/pacemaker/cib/move_constraint.py: 6
-  kvmha/tools/pacemaker/cib/shutdown_hold.py: 1
-  kvmha/tools/pacemaker/cib/stay_constraint.py: 1
+  kvmha/tools/pacemaker/cib/holds.py: 2
   kvmha/tools/pacemaker/crm_simulate/__init__.py: 1
   kvmha/tools/pacemaker/node_clocks.py: 3
 

@@ -14,7 +14,7 @@ from kvmha.policy.fencing_proof import FencePath, FenceTrial
 from kvmha.policy.firmware_copies import FirmwareRecord
 from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
-from kvmha.policy.own_constraints import OwnConstraint
+from kvmha.policy.holds import Hold
 from kvmha.policy.promotion import PromotionScores
 from kvmha.policy.quorum import QuorumSettings
 from kvmha.policy.scores import INFINITY as INFINITY
@@ -286,7 +286,8 @@ class ClusterSnapshot(Record):
     resources: tuple[Resource, ...] = ()
     preferences: tuple[LocationScore, ...] = ()
     pairings: tuple[ColocationScore, ...] = ()
-    own_constraints: tuple[OwnConstraint, ...] = ()
+    own_constraints: tuple[Hold, ...] = ()
+    """The holds. Stored decisions have this name."""
     """What kvmha has set for a time; rules with a date are not among the preferences."""
     replicas: tuple[ReplicaScore, ...] = ()
     failures: tuple[FailedOperation, ...] = ()

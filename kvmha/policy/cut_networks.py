@@ -22,9 +22,6 @@ VERSION = 1
 PATIENCE_S = 25.0
 """How long a network is cut before guests leave: all nodes have reported by then if a switch restarts."""
 
-SCORE = 7000
-"""Of the nodes that have a guest's networks: more than prefers and apart_from, less than a good replica of DRBD."""
-
 INNER_PORTS = ("tun", "dummy", "ifb")
 """Kinds of ports that lead nowhere. A bridge that has no others on any node has no uplink on purpose."""
 

@@ -51,7 +51,7 @@ PLACES = {
     "migration-step": "migration_convergence:MigrationStep",
     "node-fence-device": "cluster_snapshot:NodeFenceDevice",
     "node-view": "peer_data:NodeView",
-    "own-constraint": "own_constraints:OwnConstraint",
+    "own-constraint": "holds:Hold",
     "part-verdict": "quorum.split:PartVerdict",
     "past-migration": "migration_prediction:PastMigration",
     "peer-data-account": "peer_data:PeerDataAccount",

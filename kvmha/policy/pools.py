@@ -21,11 +21,6 @@ READY: Final = "ready"
 DELETING: Final = "deleting"
 
 # What is wrong with the replica of a node that was absent when its disk was made, or grown.
-MISSING = "missing"
-TOO_SMALL = "too-small"
-
-POOL_FULL = "pool-full"
-"""Of a replica that is stopped, as it would fill its node's pool."""
 
 REPLICA_WORK = "site"
 """The work of a disk that is part of a replica at a second site."""

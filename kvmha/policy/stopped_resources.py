@@ -21,7 +21,7 @@ from kvmha.policy.cluster_snapshot import (
     add_scores,
     parse_score,
 )
-from kvmha.policy.own_constraints import EXCLUSION, OwnConstraint
+from kvmha.policy.holds import EXCLUSION, Hold
 from kvmha.policy.placement.host_fit import CPUS, HUGE_PAGES, MEMORY, UTILIZATION
 from kvmha.policy.placement.hosts_and_guests import MEMORY_UNKNOWN
 from kvmha.record import Record
@@ -190,7 +190,7 @@ def why_not_started(snapshot: ClusterSnapshot, resource: Resource) -> str:
     return f"{head} ({obstacles})" if obstacles else head
 
 
-def find_hold(snapshot: ClusterSnapshot, name: str) -> OwnConstraint | None:
+def find_hold(snapshot: ClusterSnapshot, name: str) -> Hold | None:
     """Return the constraint of kvmha that lets a resource run on no node now, if there is one."""
     own = (each for each in snapshot.own_constraints if each.resource == name)
     return next((each for each in own if each.is_stopping(snapshot.at)), None)

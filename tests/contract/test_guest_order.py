@@ -62,7 +62,7 @@ def test_a_start_that_fails_holds_up_no_other_and_the_agent_is_told(simulate):
 
 def test_the_guests_stop_in_the_reverse_order(simulate):
     running = simulate(configure(DESCRIPTION), *UP)[1]
-    held = cib.load(running).edited(lambda root: shutdown_hold.hold(root, {"db1": "", "web1": ""}, now=time.time()))
+    held = cib.load(running).edited(lambda root: shutdown_hold.add(root, {"db1": "", "web1": ""}, now=time.time()))
     actions, _, graph = simulate(held.text)
     (stop,) = (each for each in graph.split("<synapse ") if '"db1_stop_0"' in each.partition("<inputs")[0])
     assert (actions, "web1_stop_0" in stop) == (["web1 stop", "db1 stop"], True)

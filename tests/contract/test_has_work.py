@@ -351,7 +351,7 @@ def test_the_choice_of_the_survivor_rests_until_the_status_or_corosync_changes(n
 @pytest.mark.parametrize(
     "leave",
     [
-        lambda node: shutdown_hold.hold(node.root, {"web1": ""}, now=0),
+        lambda node: shutdown_hold.add(node.root, {"web1": ""}, now=0),
         lambda node: ups_drain.move_cold(node.root, ["web1"], "n2", now=0),
         lambda node: node.put(f"{POWER_ON_NOTES.path}/n2", ""),
         lambda node: node.answer(crm_attribute=""),

@@ -112,7 +112,7 @@ def test_the_loss_of_its_node_is_recovered_from_all_the_same(steps):
 
 def held(until, **more):
     root = cib.parse_tree(cluster(is_given_up=False, is_standby=False, **more))
-    move_constraint.hold(root, "web1", "n1", until=until)
+    move_constraint.tie_to_disks(root, "web1", "n1", until=until)
     return cib.format_tree(root)
 
 

@@ -26,7 +26,7 @@ def step(cluster, edit):
 
 
 def hold(roles, ago_s=0):
-    return lambda root: shutdown_hold.hold(root, roles, now=time.time() - ago_s)
+    return lambda root: shutdown_hold.add(root, roles, now=time.time() - ago_s)
 
 
 @pytest.mark.parametrize("nodes", [2, 3])

@@ -8,8 +8,9 @@ import pytest
 
 from kvmha.features.reconcile import transition_loops
 from kvmha.policy.scheduler_plan import list_stuck
+from kvmha.policy.holds import DEFERRED_START
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
-from kvmha.tools.pacemaker.cib import deferred_starts, editor
+from kvmha.tools.pacemaker.cib import editor
 from tests.contract import test_drbd_constraints as constraints
 from tests.contract.test_drbd_constraints import HOST, ours
 
@@ -108,7 +109,7 @@ def test_a_guest_with_no_other_target_is_restarted_and_no_start_is_deferred(tmp_
     live.ban()
     live.fail("n2")
     live.watch()
-    assert not deferred_starts.list_clones(cib.parse_tree(live.path.read_text()))
+    assert DEFERRED_START not in [hold.kind for hold in cib.parse(live.path.read_text()).holds]
     assert live.run() == ["web1 stop n1", "drbd-r1 stop n2", "drbd-r1 start n2", "web1 start n2"]
 
 

@@ -94,7 +94,7 @@ WRITERS = {
     "move-of-a-guest-that-sticks": partial(
         move_constraint.add, resource=GUEST, node="n2", until=LATER, settings=SETTINGS, source="n1"
     ),
-    "move-with-its-disks": partial(move_constraint.hold, resource=GUEST, source="n1", until=LATER),
+    "move-with-its-disks": partial(move_constraint.tie_to_disks, resource=GUEST, source="n1", until=LATER),
     "stay": partial(stay_constraint.add, guest=GUEST, node="n1", now=LATER),
     "lifted-block": partial(move_constraint.lift_block, resource=GUEST, source="n1", now=LATER),
     "changed-monitors": partial(history_marks.change_monitors, name=MARKS, resources=[GUEST]),

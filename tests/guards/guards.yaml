@@ -717,7 +717,7 @@ score-rises-after-migration:
 disk-copy-reverts-only-held:
   harm: the copied disks are removed although the guest may have started from them
   file: features/migration/disk_copy.py
-  text: 'if move_constraint.held_node(root, self.guest.name) != self.source:'
+  text: 'if move_constraint.find_copy_source(root, self.guest.name) != self.source:'
   instead: 'if False:'
   tests:
     - sim/test_disk_copy.py::test_nothing_is_reverted_if_the_cluster_no_longer_holds_the_guest

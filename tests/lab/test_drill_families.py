@@ -10,7 +10,6 @@ from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import CLUSTER, LEFT
 from kvmha.features.drill import catalogue, faults
 from kvmha.store.files import DRILL_RECORDS
-from kvmha.tools.pacemaker.cib import move_constraint
 from tests.lab.test_drill import GATES, RUNNER, TARGET, drill, fencing_tried
 from tests.places import FAULT_STATES
 
@@ -100,7 +99,7 @@ def nothing_left(cluster):
         ).out
         assert not commands.strip(), f"{node}: what a drill has started runs on: {commands}"
     said = cluster.run(RUNNER, "cibadmin", "--query").out
-    assert not re.search(f"cli-|{move_constraint.PREFIX}", said), "a move has left a constraint"
+    assert not re.search("cli-|kvmha-move-", said), "a move has left a constraint"
     assert 'name="standby" value="on"' not in said
 
 

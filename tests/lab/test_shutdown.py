@@ -11,7 +11,6 @@ import pytest
 from kvmha.features.power.shutdown import UNIT
 from kvmha.lab.cluster_setup import NODE_FOLDER
 from kvmha.store.files import SHUTDOWN_REQUEST
-from kvmha.tools.pacemaker.cib import shutdown_hold
 from tests.lab.cluster_backups import STORE
 from tests.lab.node_packages import unpack_packages
 
@@ -96,7 +95,7 @@ def begin(cluster):
 
 
 def is_held(cluster, node="n1"):
-    return shutdown_hold.PREFIX in cluster.run(node, "cibadmin", "--query", "--scope=constraints").out
+    return "kvmha-shutdown-" in cluster.run(node, "cibadmin", "--query", "--scope=constraints").out
 
 
 def wait_until_off(cluster, nodes=None, limit=240):

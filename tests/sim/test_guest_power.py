@@ -38,7 +38,7 @@ def test_stop_and_start_leave_nothing_behind_and_succeed_with_nothing_to_do():
     world.guests.allow("db1", STOP)
     meta = read_meta(world)
     # A migration with its disks was cut short there.
-    edit_cib(world, lambda root: move_constraint.hold(root, "db1", "n2", until=int(world.wall_clock()) - 1))
+    edit_cib(world, lambda root: move_constraint.tie_to_disks(root, "db1", "n2", until=int(world.wall_clock()) - 1))
     assert world.kvmha("n1", "guest stop db1", rc=0).out.endswith("db1: shut down\ndb1: stopped\n")
     assert read_meta(world) == {**meta, "target-role": "Stopped"}
     assert world.kvmha("n1", "guest stop db1", rc=0).out == "db1: unchanged, stopped\n"
@@ -46,7 +46,7 @@ def test_stop_and_start_leave_nothing_behind_and_succeed_with_nothing_to_do():
     assert (run_both(world, "guest start db1 --override")["node"], read_meta(world)) == ("n2", meta)
     version = find_root(world).get("epoch")
     assert world.kvmha("n1", "guest start db1", rc=0).out == "db1: unchanged, running on n2\n"
-    assert (find_root(world).get("epoch"), move_constraint.held_node(find_root(world), "db1")) == (version, "n2")
+    assert (find_root(world).get("epoch"), move_constraint.find_copy_source(find_root(world), "db1")) == (version, "n2")
 
 
 def test_start_ends_the_stop_of_a_killed_removal_and_a_stop_outlasts_a_restore():

@@ -330,7 +330,7 @@ def test_own_constraints_are_named_and_not_ignored():
     world.guests.allow("db1", STOP)
 
     def edit(root):
-        shutdown_hold.hold(root, {"db1": ""}, now=world.wall_clock())
+        shutdown_hold.add(root, {"db1": ""}, now=world.wall_clock())
         move_constraint.restart(root, "web1", "n1", until=int(world.wall_clock()) + 300)
 
     add_constraints(world, edit)

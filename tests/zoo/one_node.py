@@ -20,7 +20,7 @@ from kvmha.host import Completed, Host
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.tools.linux import mountinfo
 from kvmha.tools.pacemaker import cib, crm_mon
-from kvmha.tools.pacemaker.cib import editor, move_constraint, own_properties
+from kvmha.tools.pacemaker.cib import editor, own_properties
 from tests.conftest import CHECKOUT
 from tests.private_libvirt import PrivateLibvirt
 from tests.zoo.animals import FOLDER
@@ -128,7 +128,7 @@ class Pacemaker:
     def _banned(self):
         """Return the guests that a restart keeps from all nodes."""
         rules = self.root.iterfind("configuration/constraints/rsc_location/rule[@score='-INFINITY']")
-        own = (rule for rule in rules if rule.get("id").endswith(move_constraint.RESTART_MARK))
+        own = (rule for rule in rules if rule.get("id").endswith("-restarts"))
         return {editor.find_parent(rule).get("rsc") for rule in own}
 
     def _wanted(self):

@@ -13,7 +13,7 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
 from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.own_constraints import DISK_COPY, MOVE
+from kvmha.policy.holds import DISK_COPY, MOVE
 from kvmha.tools.pacemaker.cib import Document, guest_definitions
 from kvmha.tools.qemu import qemu_process
 

@@ -26,7 +26,8 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import pools, thin_layout
-from kvmha.policy.pools import MADE, MAKING, MISSING, READY, PoolDisk, PoolUse
+from kvmha.policy.holds import MISSING
+from kvmha.policy.pools import MADE, MAKING, READY, PoolDisk, PoolUse
 from kvmha.policy.replica import IN_STEP, Replica
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.copier import DiskImage

@@ -19,7 +19,8 @@ from kvmha.nodes.lock import HeldError
 from kvmha.policy import pool_users, repair_plan
 from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.formats import format_bytes
-from kvmha.policy.pools import DELETING, MADE, MISSING, POOL_FULL, READY, TOO_SMALL, PoolDisk
+from kvmha.policy.holds import MISSING, POOL_FULL, TOO_SMALL
+from kvmha.policy.pools import DELETING, MADE, READY, PoolDisk
 from kvmha.policy.repair_plan import MAKE, NO_ROOM, WAIT, LackingReplica, RepairVerdict
 from kvmha.policy.replica import DISKLESS
 from kvmha.record import Record

@@ -1,4 +1,4 @@
-"""The constraints that keep a replica from a node on which it is missing, too small or without room, until a repair.
+"""The holds that keep a replica from a node on which it is missing, too small or without room, until a repair.
 
 Invariant: the ban is written before the node could start the replica, and goes after the replica is made. Its start
 would fail without the volumes, and DRBD gives up the connection to a replica that is too small.
@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from kvmha.cluster.description.resource_ids import drbd_clone_id
+from kvmha.policy.holds import MISSING, POOL_FULL, REPLICA_BANS, TOO_SMALL
 from kvmha.policy.pool_state import MORE_ROOM, PoolProblem, PoolSample, name_first
-from kvmha.policy.pools import MISSING, POOL_FULL, TOO_SMALL, PoolDisk
+from kvmha.policy.pools import PoolDisk
 from kvmha.policy.protection import REDUCED
 from kvmha.remedy import advise
-from kvmha.tools.pacemaker.cib import Cib, Element, editor
+from kvmha.tools.pacemaker.cib import Cib, Element, holds
 
 WORDS = {
     MISSING: "has no replica of",
@@ -22,36 +23,21 @@ WORDS = {
 }
 
 
-def _ban_id(clone: str, node: str, reason: str) -> str:
-    return f"{clone}-on-{node}-{reason}"
-
-
 def read(live: Cib, disk: PoolDisk) -> dict[str, str]:
     """Return by node why it may not run its replica of a disk. Whatever a node has of a MISSING one is void."""
     clone = drbd_clone_id(disk.name)
-    own = [each for each in live.locations if each.resource == clone]
-    return {
-        each.node: reason
-        for reason in (TOO_SMALL, POOL_FULL, MISSING)
-        for each in own
-        if each.id == _ban_id(clone, each.node, reason)
-    }
+    own = [hold for hold in live.holds if hold.resource == clone]
+    return {hold.node: reason for reason in REPLICA_BANS for hold in own if hold.kind == reason}
 
 
 def write(root: Element, disk: PoolDisk, node: str, reason: str) -> None:
     """Ban a replica, in a configuration that has its clone."""
-    clone = drbd_clone_id(disk.name)
-    ban = {"id": _ban_id(clone, node, reason), "rsc": clone, "node": node, "score": "-INFINITY"}
-    section = editor.find_or_add_section(root, "constraints")
-    editor.replace_or_append(root, section, root.makeelement("rsc_location", ban))
+    holds.add(root, holds.CibHold(kind=reason, resource=drbd_clone_id(disk.name), node=node))
 
 
 def remove(root: Element, disk: PoolDisk, node: str) -> None:
     """Let a node run its replica."""
-    for reason in WORDS:
-        ban = editor.find_element(root, _ban_id(drbd_clone_id(disk.name), node, reason))
-        if ban is not None:
-            editor.remove(ban)
+    holds.remove(root, [holds.CibHold(kind=kind, resource=drbd_clone_id(disk.name), node=node) for kind in WORDS])
 
 
 def list_due(live: Cib, disks: Collection[PoolDisk]) -> Iterator[tuple[str, str, PoolDisk]]:

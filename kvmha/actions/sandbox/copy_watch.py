@@ -19,7 +19,7 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.store.files import MEMORY_CLAIMS
 from kvmha.tools.linux import capacity
 from kvmha.tools.nbd import nbdkit
-from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.cib import holds
 from kvmha.tools.qemu import qemu_memory, qemu_process
 
 RESERVE_KIB = 128 << 10
@@ -176,7 +176,7 @@ class ProofWatch(CopyWatch):
     def _are_guests_moved(self) -> bool:
         """Tell whether the copy has the constraint of a move, which may be over before the cluster is gathered."""
         try:
-            return move_constraint.PREFIX in self._host.read(node_facts.CIB_COPY)
+            return holds.MOVE_PREFIX in self._host.read(node_facts.CIB_COPY)
         except OSError:
             return False
 

@@ -21,7 +21,6 @@ from kvmha.cluster.state.constraints import ConstraintReader
 from kvmha.cluster.state.dependencies import Dependencies
 from kvmha.cluster.state.missing_files import add_missing_files
 from kvmha.cluster.state.node_facts import add_copied_definitions, name_kept_definitions, read_definition
-from kvmha.cluster.state.own_constraints import read_own_constraints
 from kvmha.cluster.state.resources import (
     CPU_NAMES,
     MEMORY_NAMES,
@@ -35,6 +34,7 @@ from kvmha.nodes import own_name
 from kvmha.policy import cluster_snapshot, server_rooms
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.fencing_levels import WATCHDOG
+from kvmha.policy.holds import EFFECTS, Hold
 from kvmha.policy.node_facts import NodeFacts
 from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
@@ -204,7 +204,7 @@ def build_snapshot(
         ),
         preferences=preferences,
         pairings=pairings,
-        own_constraints=read_own_constraints(cib),
+        own_constraints=tuple(_summarise_hold(hold) for hold in cib.holds if hold.kind in EFFECTS),
         replicas=replica_scores(cib, attributes),
         failures=tuple(
             cluster_snapshot.FailedOperation(
@@ -279,3 +279,8 @@ def _nodes(
             )
         )
     return tuple(sorted(nodes, key=lambda each: each.name))
+
+
+def _summarise_hold(hold: Hold) -> Hold:
+    """Return a hold without what only its constraints need."""
+    return Hold(**{name: getattr(hold, name) for name in Hold._fields})

@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.facts.ties import resolve_names, split_colocation
-from kvmha.cluster.state.own_constraints import DATED_PREFIXES
 from kvmha.policy.cluster_snapshot import ColocationScore, LocationScore, ResourceRole, parse_score
 from kvmha.tools.pacemaker.cib import Cib, Expression, Location, Rule
+from kvmha.tools.pacemaker.cib.holds import DATED_PREFIXES
 
 Attributes = Mapping[str, Mapping[str, str]]
 

@@ -33,6 +33,7 @@ from kvmha.host.interruption import Undisturbed
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import CONTROL, MIGRATE, STOP, ClaimKind
 from kvmha.policy.cluster_snapshot import Resource
+from kvmha.policy.holds import RESTART
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.storage import left_disks
@@ -42,6 +43,7 @@ from kvmha.tools.pacemaker.cib import (
     Element,
     guest_definitions,
     guest_order,
+    holds,
     kept_stopped,
     move_constraint,
     target_role,
@@ -271,13 +273,13 @@ class GuestPower:
         """Have the cluster stop the guest, and start it on the same node from its current definition."""
         name = self._name
         self._refuse_migration()
-        if not self._is_wanted or not (self._nodes or move_constraint.has_restart(self._live.root, name)):
+        if not self._is_wanted or not (self._nodes or holds.find(self._live.root, name, RESTART)):
             raise UserError(about(name, "does not run"), advise(f"kvmha guest start {name}", "starts it"))
         if not self._nodes:
             # A restart that was killed has stopped it.
             return self.start().replace(result="restarted")
         self._refuse_unmanaged()
-        if source := move_constraint.held_node(self._live.root, name):
+        if source := move_constraint.find_copy_source(self._live.root, name):
             # A restart's constraints would replace that which keeps it from the half of a copy on another node.
             remedy = advise(f"kvmha migrate {name}", "reverts it", node=source, place=f"on {source}")
             raise UserError(about(name, "a migration with its disks was interrupted"), remedy)
@@ -347,7 +349,7 @@ class GuestPower:
 
     def _is_move_dead(self, root: Element) -> bool:
         """Tell whether the command that has ordered a move is gone, and the cluster does no more for that."""
-        if move_constraint.held_node(root, self._name) or self._is_claimed():
+        if move_constraint.find_copy_source(root, self._name) or self._is_claimed():
             return False
         return self._blocked is not None or (bool(self._nodes) and self._live.is_quiet())
 

@@ -23,6 +23,7 @@ from kvmha.errors import UserError
 from kvmha.features.guests import overview
 from kvmha.host import Host
 from kvmha.policy import firmware_copies, service_check
+from kvmha.policy.holds import EXCLUSION
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import PoolDisk
 from kvmha.record import Record
@@ -30,7 +31,15 @@ from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.files import GUEST_FILES
 from kvmha.tools.domain import graphics_passwords, parse_identity
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import Element, disk_records, kept_stopped, own_properties, pool_disks, target_role
+from kvmha.tools.pacemaker.cib import (
+    Element,
+    disk_records,
+    holds,
+    kept_stopped,
+    own_properties,
+    pool_disks,
+    target_role,
+)
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
 IDLE_TIMEOUT_S = 600.0
@@ -161,7 +170,7 @@ def _remove_from_configuration(
 def _keep_drbd_exclusions(root: Element, name: str) -> None:
     """Have the constraints of DRBD's fence handler name no guest: the replica that they exclude is still behind."""
     for location in root.findall("configuration/constraints/rsc_location"):
-        if location.get("rsc") == name and location.get("id", "").startswith("drbd-fence-"):
+        if location.get("rsc") == name and holds.find_kind(location.get("id", ""), name, "") == EXCLUSION:
             del location.attrib["rsc"]
             location.set("rsc-pattern", "^$")
 

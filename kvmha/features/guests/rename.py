@@ -193,7 +193,7 @@ def _refuse_busy(root: Element, old: str, new: str) -> None:
         raise UserError(about(old, "is not stopped on purpose"), "run " + advise(f"kvmha guest stop {old}") + " first")
     if is_backed_up:
         raise UserError(about(old, "is being backed up"), "wait for the end of that")
-    if move_constraint.held_node(root, old):
+    if move_constraint.find_copy_source(root, old):
         raise UserError(about(old, "has a constraint of kvmha migrate"), "start it, and migrate it again")
 
 

@@ -142,9 +142,11 @@ class DiskCopy:
         """Raise the error unless the guest is still held. After this change, an order that is late no longer fits."""
 
         def extend(root: cib.Element) -> None:
-            if move_constraint.held_node(root, self.guest.name) != self.source:
+            if move_constraint.find_copy_source(root, self.guest.name) != self.source:
                 raise error
-            move_constraint.hold(root, self.guest.name, self.source, until=int(self._held_until + HOLD_INTERVAL_S))
+            move_constraint.tie_to_disks(
+                root, self.guest.name, self.source, until=int(self._held_until + HOLD_INTERVAL_S)
+            )
 
         self.context.edit(extend)
 
@@ -152,7 +154,9 @@ class DiskCopy:
 
     def _keep_stopped(self) -> None:
         expires_at = node_clocks.read_latest(self.host) + HOLD_S
-        self.context.edit(lambda root: move_constraint.hold(root, self.guest.name, self.source, until=int(expires_at)))
+        self.context.edit(
+            lambda root: move_constraint.tie_to_disks(root, self.guest.name, self.source, until=int(expires_at))
+        )
         self._held_until = expires_at
         self._extended_at = self.host.now()
 
@@ -319,7 +323,7 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
     """
     state = disk_copy_state.read(context.host, name)
     root = LiveCluster(context.host).root
-    holding_node = move_constraint.held_node(root, name)
+    holding_node = move_constraint.find_copy_source(root, name)
     nodes = context.guest(name).nodes
     if holding_node and not nodes and holding_node != context.here:
         # What is written down here is of an earlier move, after which the guest has run elsewhere.

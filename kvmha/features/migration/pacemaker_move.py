@@ -118,7 +118,7 @@ class PacemakerMove:
         is_cold: bool = False,
         stopped_s: float | None = None,
     ) -> None:
-        """``stopped_s`` is how long the guest was kept stopped for this move already (``move_constraint.hold``)."""
+        """``stopped_s`` is how long the guest was kept stopped for this move already, while its disks were copied."""
         self.host = context.host
         self.context = context
         self.guest = guest

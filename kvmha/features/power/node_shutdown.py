@@ -135,7 +135,7 @@ class NodeShutdown:
             self._empty_at = host.now() + ((state and state.warning_s) or request.battery_s or math.inf)
         try:
             if self._held:
-                edit = partial(shutdown_hold.hold, roles=self._held, now=node_clocks.read_latest(host))
+                edit = partial(shutdown_hold.add, roles=self._held, now=node_clocks.read_latest(host))
                 LiveCluster(host).edit(edit, timeout=QUERY_TIMEOUT_S)
             elif not self._is_whole and self._is_quorate:
                 LiveCluster(host).edit(self._write_drain, timeout=QUERY_TIMEOUT_S)

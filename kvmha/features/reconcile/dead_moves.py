@@ -14,9 +14,10 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.disk_copy import recover_disk_copy
 from kvmha.policy.claims import DRAIN, READ
+from kvmha.policy.holds import DISK_COPY, MOVES, RESTART
 from kvmha.policy.units import DAY_S
 from kvmha.tools.pacemaker import consent, node_clocks
-from kvmha.tools.pacemaker.cib import Element, move_constraint
+from kvmha.tools.pacemaker.cib import Element, holds, move_constraint
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 
 GRACE_S = 60.0
@@ -29,23 +30,24 @@ def remove_dead_moves(context: MigrationContext, say: Callable[[str], None]) -> 
     """Remove those that this node is to remove; tell whether there were none at all. Raises CommandError, UserError."""
     host = context.host
     root = context.document.root
-    ends = {name: move_constraint.find_end(root, name) for name in move_constraint.constrained_resources(root)}
+    moves = sorted(holds.read(root, *MOVES), key=lambda hold: hold.resource)
     first = min((node.name for node in context.status.nodes if node.is_online and node.kind == "member"), default="")
-    for name, end in ends.items():
+    for hold in moves:
+        name, end = hold.resource, hold.last_date
         if not consent.is_managed(context.document, context.status, name):
             continue
-        holder = move_constraint.held_node(root, name)
+        source = hold.node if hold.kind == DISK_COPY else ""
         if find_source(root, context.status.resource(name)):
             # It goes with the block (failed_migrations).
             continue
-        if end and not holder and _is_over(context, name):
+        if end and not source and _is_over(context, name):
             _remove_and_say(context, name, end, say)
             continue
-        if not end or context.here != (holder or first) or not _has_expired(context, name, end):
+        if not end or context.here != (source or first) or not _has_expired(context, name, end):
             continue
         if not LiveCluster(host).is_quiet():
             break
-        if holder:
+        if source:
             # Only that node knows what the copy has done to the disks.
             if recover_disk_copy(context, name, may_change=True, report=say):
                 continue
@@ -53,7 +55,7 @@ def remove_dead_moves(context: MigrationContext, say: Callable[[str], None]) -> 
             # Without its constraint the cluster would act on the failure, by a restart.
             remove_orphaned_moves(host, (name,), timeout=IDLE_TIMEOUT_S)
         _remove_and_say(context, name, end, say)
-    return not any(ends.values())
+    return not any(hold.last_date for hold in moves)
 
 
 def is_claimed(context: MigrationContext, name: str) -> bool:
@@ -79,7 +81,7 @@ def _is_over(context: MigrationContext, name: str) -> bool:
     seen = context.refresh_status().resource(name)
     if seen is None or not seen.is_managed or seen.nodes not in ((), (context.here,)):
         return False
-    is_half_restarted = not seen.nodes and move_constraint.has_restart(root, name)
+    is_half_restarted = not seen.nodes and holds.find(root, name, RESTART) is not None
     return not is_half_restarted and live.is_at_rest()
 
 
@@ -89,5 +91,6 @@ def _remove_and_say(context: MigrationContext, name: str, end: float, say: Calla
 
 
 def _remove(name: str, end: float, root: Element) -> None:
-    if move_constraint.find_end(root, name) == end:
+    hold = holds.find(root, name, *MOVES)
+    if (hold.last_date if hold else 0.0) == end:
         move_constraint.remove(root, name)

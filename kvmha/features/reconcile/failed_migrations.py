@@ -31,11 +31,12 @@ from kvmha.features.reconcile.turns import repair_each
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.claims import MIGRATE
+from kvmha.policy.holds import STAYS
 from kvmha.policy.promotion import FAILED_IN_USE
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import consent, probes
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
-from kvmha.tools.pacemaker.cib import Element, move_constraint, node_status, stay_constraint
+from kvmha.tools.pacemaker.cib import Element, holds, node_status
 from kvmha.tools.qemu import qemu_process
 
 
@@ -172,7 +173,7 @@ def _may_probe(context: MigrationContext, guest: GuestResource, retries: Retries
 
 def end_stays(context: MigrationContext, facts: Facts, retries: Retries) -> bool:
     """Remove the constraints that keep nothing any more, or whose retry is due; tell whether there were none."""
-    stays = stay_constraint.read(context.document.root)
+    stays = {hold.resource: hold for hold in holds.read(context.document.root, *STAYS)}
 
     def end_stay(name: str) -> None:
         seen = context.status.resource(name)
@@ -180,9 +181,9 @@ def end_stays(context: MigrationContext, facts: Facts, retries: Retries) -> bool
             return
         if not consent.is_managed(context.document, context.status, name):
             return
-        end = functools.partial(move_constraint.end_stay, resource=name)
+        end = functools.partial(holds.remove, holds=[stays[name]])
         departure = predict_departure(context.host, context.document.edited(end).root, name)
-        if stays[name] == context.here and departure is not None:
+        if stays[name].node == context.here and departure is not None:
             subject = f"migration of {name}"
             cause = causes.why_no_migration(context, facts, context.guest(name), departure.target)
             is_due = retries.is_due(subject, cause) and not is_claimed(context, name)

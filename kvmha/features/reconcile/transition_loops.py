@@ -22,6 +22,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Iterable
 
+from kvmha.policy.holds import DEFERRED_START
 from kvmha.cluster.description import primary_role
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile.retries import Retries
@@ -30,14 +31,7 @@ from kvmha.policy.scheduler_plan import PlannedAction, list_stuck
 from kvmha.record import Record
 from kvmha.tools.pacemaker import consent, crm_simulate, node_clocks
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
-from kvmha.tools.pacemaker.cib import (
-    Element,
-    deferred_moves,
-    deferred_starts,
-    move_constraint,
-    node_status,
-    target_role,
-)
+from kvmha.tools.pacemaker.cib import Element, deferred_moves, holds, move_constraint, node_status, target_role
 
 
 class _Start(Record):
@@ -136,7 +130,8 @@ def _list_starts(context: MigrationContext, actions: Iterable[PlannedAction]) ->
 
 
 def _defer(root: Element, loops: Iterable[_Loop]) -> None:
-    deferred_starts.add(root, ((start.clone, start.node) for loop in loops for start in loop.ill))
+    for start in (start for loop in loops for start in loop.ill):
+        holds.add(root, holds.CibHold(kind=DEFERRED_START, resource=start.clone, node=start.node))
 
 
 def _predict_stopped(context: MigrationContext, loops: list[_Loop]) -> set[str]:
@@ -178,13 +173,14 @@ def _end_deferred_moves(context: MigrationContext, say: Callable[[str], None]) -
 
 def _end_deferred_starts(context: MigrationContext, say: Callable[[str], None]) -> bool:
     """Remove those without which no loop comes back; tell whether there were none."""
-    clones = deferred_starts.list_clones(context.document.root)
+    deferred = holds.read(context.document.root, DEFERRED_START)
+    clones = {hold.resource for hold in deferred}
     if not clones:
         return True
-    without = context.document.edited(functools.partial(deferred_starts.remove, clones=clones))
+    without = context.document.edited(functools.partial(holds.remove, holds=deferred))
     stuck = list_stuck(crm_simulate.plan_graph(context.host, without.text))
     ended = clones - {start.clone for start in _list_starts(context, stuck)}
-    end = functools.partial(deferred_starts.remove, clones=ended)
+    end = functools.partial(holds.remove, holds=[hold for hold in deferred if hold.resource in ended])
     if ended and _edit_if_unchanged(context, end):
         say(f"{format_list(sorted(ended))}: the start is no longer deferred")
     return False

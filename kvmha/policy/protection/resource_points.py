@@ -6,8 +6,8 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha.policy import (
+    holds,
     manual_bans,
-    own_constraints,
     placement,
     run_state,
     stopped_resources,
@@ -107,7 +107,7 @@ def judge_apart(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
 
 def judge_constraints(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
     """Say what kvmha has set for a time, if anything; the hold of a shutdown has a point of its own."""
-    own = [each for each in snapshot.own_constraints if each.kind != own_constraints.SHUTDOWN]
+    own = [each for each in snapshot.own_constraints if each.kind != holds.SHUTDOWN]
     own.sort(key=lambda each: each.is_over(now))
     if own:
         message = "; ".join(f"{each.resource or 'an unused disk'}: {each.describe(now)}" for each in own[:3])
@@ -182,7 +182,7 @@ def _find_condition(snapshot: ClusterSnapshot, name: str) -> str:
     resource = snapshot.resource(name)
     pending = resource.pending if resource is not None else ""
     is_on_two_nodes = resource is not None and resource.kind == GUEST and len(resource.nodes) > 1
-    moves = (each for each in snapshot.own_constraints if each.kind == own_constraints.MOVE)
+    moves = (each for each in snapshot.own_constraints if each.kind == holds.MOVE)
     is_moved = any(each.resource == name and not each.is_over(snapshot.at) for each in moves)
     if is_moved or pending == "Migrating" or (pending and is_on_two_nodes):
         return "when its migration has ended:"

@@ -74,7 +74,7 @@ def restore_before_start(agent: VirtualDomain) -> None:
     renamed = renamed_disks(agent.host, state) if state is not None else ()
     if state is None or not renamed:
         return
-    if _find_holding_node(agent, resource) != state.source:
+    if _find_copy_source(agent, resource) != state.source:
         reason = (
             f"{renamed[0]}: renamed to {state.names[renamed[0]].rpartition('/')[2]}, as {state.target} has the disks "
             f"since an interrupted migration (kvmha migrate {resource} here shows more)"
@@ -90,13 +90,16 @@ def restore_before_start(agent: VirtualDomain) -> None:
     agent.report.log(f"gave {', '.join(renamed)} their names back after an interrupted migration", warning=True)
 
 
-def _find_holding_node(agent: VirtualDomain, resource: str) -> str:
-    """Return the node on which the cluster holds the guest; empty if there is none or no answer."""
+def _find_copy_source(agent: VirtualDomain, resource: str) -> str:
+    """Return the node to which the cluster ties the guest; empty if there is none or no answer."""
+    from kvmha.errors import UserError
     from kvmha.host import CommandError
     from kvmha.tools.pacemaker import cib
+    from kvmha.tools.pacemaker.cib import move_constraint
 
     try:
-        return cib.held_node(agent.host, resource, timeout=min(CIB_LIMIT, agent.time_left() * 0.3))
-    except CommandError:
+        live = cib.query_document(agent.host, timeout=min(CIB_LIMIT, agent.time_left() * 0.3))
+        return move_constraint.find_copy_source(live.root, resource)
+    except (CommandError, UserError):
         # The target may have started it.
         return ""

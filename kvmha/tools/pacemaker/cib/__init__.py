@@ -22,7 +22,7 @@ from kvmha.policy.booleans import is_true
 from kvmha.remedy import about
 from kvmha.store.files import CIB_DRAFTS
 from kvmha.tools.pacemaker import node_clocks
-from kvmha.tools.pacemaker.cib import editor, escaping, move_constraint, node_status, stale_history, stay_constraint
+from kvmha.tools.pacemaker.cib import editor, escaping, node_status, stale_history, stay_constraint
 from kvmha.tools.pacemaker.cib.reader import Reader
 from kvmha.tools.pacemaker.cib.records import (
     STONITH,
@@ -121,17 +121,6 @@ def query(host: Host, *, timeout: float = 30.0) -> str:
 def query_document(host: Host, *, timeout: float = 30.0) -> Document:
     """Return the CIB of the cluster that this host is in. Raises CommandError, UserError."""
     return load(query(host, timeout=timeout))
-
-
-def held_node(host: Host, resource: str, *, timeout: float) -> str:
-    """Return the node on which a resource is held for a move with its disks; nothing where it is not.
-
-    Raises CommandError.
-    """
-    try:
-        return move_constraint.held_node(query_document(host, timeout=timeout).root, resource)
-    except UserError:
-        return ""
 
 
 MAX_BYTES = 32 * 1024 * 1024

@@ -11,11 +11,12 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from kvmha.policy.booleans import is_true
 from kvmha.policy.cluster_snapshot import INFINITY
+from kvmha.policy.holds import REPLICA_BANS
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.placement import node_attributes
-from kvmha.policy.pools import MISSING, POOL_FULL, TOO_SMALL
 from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
+from kvmha.tools.pacemaker.cib import holds
 from kvmha.tools.pacemaker.cib import records as cib
 from kvmha.tools.pacemaker.cib.kept_stopped import LAST_BACKUP, SNAPSHOT
 from kvmha.tools.pacemaker.cib.target_role import LEAVING
@@ -247,8 +248,7 @@ def operations_by_key(resource: cib.Resource) -> dict[str, cib.Operation]:
 
 def _is_replica_ban(location: cib.Location) -> bool:
     """Tell whether kvmha pool repair ends a constraint: it is no change by hand, and must never be overwritten."""
-    reasons = (MISSING, TOO_SMALL, POOL_FULL)
-    return location.id in (f"{location.resource}-on-{location.node}-{reason}" for reason in reasons)
+    return holds.find_kind(location.id, location.resource, location.node) in REPLICA_BANS
 
 
 def _location_item(constraint: cib.Location) -> Item:

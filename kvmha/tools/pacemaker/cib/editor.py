@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.dates import format_utc
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Element
@@ -137,6 +139,12 @@ def add_block(root: Element, owner: Element, tag: str, name: str, score: str, va
         pair = root.makeelement("nvpair", {"id": f"{name}-{key}", "name": key, "value": value})
         new_block.append(pair)
     owner.insert(_block_position(owner, tag), new_block)
+
+
+def add_end_date(rule: Element, until: int) -> None:
+    """Have a rule count until a moment, in seconds since 1970."""
+    attributes = {"id": f"{find_parent(rule).get('id')}-end", "operation": "lt"}
+    rule.append(rule.makeelement("date_expression", {**attributes, "end": format_utc(until, "%Y-%m-%d %H:%M:%SZ")}))
 
 
 def remove(target: Element) -> None:

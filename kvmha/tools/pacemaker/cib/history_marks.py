@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from kvmha.tools.pacemaker.cib import editor, move_constraint
+from kvmha.tools.pacemaker.cib import editor
 from kvmha.tools.pacemaker.times import parse_interval_ms
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ def unmanage(root: Element, name: str, resources: Collection[str]) -> None:
         if root.get("validate-with", "").startswith(("pacemaker-1.", "pacemaker-2.", "pacemaker-3.")):
             rule.set("score", "0")
         editor.require_element(root, block).insert(0, rule)
-        move_constraint.add_end_date(rule, _read_time(name) + LIFETIME_S)
+        editor.add_end_date(rule, _read_time(name) + LIFETIME_S)
 
 
 def find_all(root: Element, name: str = PREFIX) -> list[Element]:

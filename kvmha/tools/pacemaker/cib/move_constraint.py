@@ -1,24 +1,17 @@
-"""The constraints by which a resource is moved or restarted, and the failures of a move in the cluster's history.
-
-Each has one rule: Pacemaker 3.0 takes no more in an rsc_location.
-"""
+"""The holds by which a resource is moved or restarted, its settings meanwhile, and the failures of a move."""
 
 from __future__ import annotations
 
-from kvmha import dates
-from kvmha.record import Record
-from kvmha.tools.pacemaker.cib import editor
-from kvmha.tools.pacemaker.cib.editor import add_operation, find_element, find_or_add_section, set_value, unused_id
+from typing import TYPE_CHECKING
 
-TYPE_CHECKING = False
+from kvmha.policy.holds import DISK_COPY, MOVE, MOVES, RESTART, STAYS
+from kvmha.record import Record
+from kvmha.tools.pacemaker.cib import editor, holds
+from kvmha.tools.pacemaker.cib.editor import add_operation, find_element, set_value
+from kvmha.tools.pacemaker.cib.holds import CibHold
+
 if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Element
-
-PREFIX = "kvmha-move-"
-"""What the ids of these constraints begin with."""
-
-STAY_PREFIX = "kvmha-stay-"
-"""The same for those of stay_constraint."""
 
 
 class FailedOperation(Record):
@@ -42,32 +35,20 @@ class MigrationSettings(Record):
 def add(root: Element, resource: str, node: str, *, until: int, settings: MigrationSettings, source: str = "") -> None:
     """Have a resource go to a node, with these settings for as long as that lasts.
 
-    ``source`` is a node that holds it by a stickiness of INFINITY: more than to prefer another is needed then.
-    The constraint holds until a moment, in seconds since 1970, and then is nothing, for the case that nobody is left to
-    remove it. What the settings were stands in the id of its rule, so that ``withdraw`` finds it, in a later run too.
+    ``source`` is a node that keeps it by a stickiness of INFINITY: more than to prefer another is needed then.
+    The hold ends by itself, for the case that nobody is left to remove it. Its note has what the settings were.
     """
     remove(root, resource)
-    end_stay(root, resource)
-    to = _add_rule(root, resource, "INFINITY", _saved_settings(root, resource))
-    add_node_expression(to, "eq", node)
-    add_end_date(to, until)
-    if source:
-        away = _add_rule(root, resource, "-INFINITY", "-leaves")
-        add_node_expression(away, "eq", source)
-        add_end_date(away, until)
+    holds.remove(root, [holds.find(root, resource, *STAYS)])
+    note = _format_settings(root, resource)
+    avoided = (source,) if source else ()
+    holds.add(root, CibHold(kind=MOVE, resource=resource, node=node, until=until, avoided=avoided, note=note))
     _apply_settings(root, resource, settings)
-
-
-def end_stay(root: Element, resource: str) -> None:
-    """Remove the constraint that keeps a resource on its node after a failed migration; none is fine."""
-    for location in root.findall("configuration/constraints/rsc_location"):
-        if location.get("id", "").startswith(STAY_PREFIX) and location.get("rsc") == resource:
-            editor.remove(location)
 
 
 def lift_block(root: Element, resource: str, source: str, *, now: int) -> None:
     """Have the cluster answer a failed migration by a stop on both nodes, until ``remove``."""
-    if has_restart(root, resource) or not _constraints_of(root, resource):
+    if holds.find(root, resource, MOVE, DISK_COPY) is None:
         add(root, resource, source, until=now + LIFT_S, settings=MigrationSettings())
         zero_scores(root, resource)
     _apply_settings(root, resource, MigrationSettings(allow_migrate="false", on_fail="restart"))
@@ -97,145 +78,67 @@ def hide_pending_stops(root: Element, resource: str) -> None:
 HIDDEN_STOP_MARK = "-stop-in-move-of-"
 
 
-def hold(root: Element, resource: str, source: str, *, until: int) -> None:
-    """Have a resource stopped until a moment, and from then on, until ``withdraw``, run on no other node than this.
+def tie_to_disks(root: Element, resource: str, source: str, *, until: int) -> None:
+    """Have a resource stopped until a moment, and from then on, until ``remove``, run on no other node than this.
 
     For a guest whose disks are copied: if nobody is left to end that, it runs again where its disks are whole.
     """
     remove(root, resource)
-    elsewhere = _add_rule(root, resource, "-INFINITY", _saved_settings(root, resource))
-    add_node_expression(elsewhere, NOT_EQUAL, source)
-    anywhere = _add_rule(root, resource, "-INFINITY", "-held")
-    add_node_expression(anywhere, "defined")
-    add_end_date(anywhere, until)
+    note = _format_settings(root, resource)
+    holds.add(root, CibHold(kind=DISK_COPY, resource=resource, node=source, stopped_until=until, note=note))
+
+
+def find_copy_source(root: Element, resource: str) -> str:
+    """Return the node of ``tie_to_disks``; empty if there is none."""
+    hold = holds.find(root, resource, DISK_COPY)
+    return hold.node if hold else ""
 
 
 def restart(root: Element, resource: str, node: str, *, until: int, banned_until: int = 0) -> None:
     """Have a resource run nowhere until one moment, if one is given, and prefer its node until another."""
     remove(root, resource)
-    stay = _add_rule(root, resource, "INFINITY", RESTART_MARK)
-    add_node_expression(stay, "eq", node)
-    add_end_date(stay, until)
-    if banned_until:
-        anywhere = _add_rule(root, resource, "-INFINITY", RESTART_MARK)
-        add_node_expression(anywhere, "defined")
-        add_end_date(anywhere, banned_until)
-
-
-RESTART_MARK = "-restarts"
-"""How the ids of a restart's rules end."""
-
-
-def has_restart(root: Element, resource: str) -> bool:
-    """Tell whether a resource has the constraints of ``restart``, whether their time is over or not."""
-    return any(rule.get("id", "").endswith(RESTART_MARK) for rule in _rules_of(root, resource))
+    holds.add(root, CibHold(kind=RESTART, resource=resource, node=node, until=until, stopped_until=banned_until))
 
 
 def end_restart(root: Element, resource: str) -> None:
-    """Remove the constraints of ``restart``; those of a move stay."""
-    if has_restart(root, resource):
+    """Remove the hold of ``restart``; that of a move stays."""
+    if holds.find(root, resource, RESTART):
         remove(root, resource)
 
 
 def moving_until(root: Element, resource: str) -> float:
-    """Return until when the constraints of a move count, in seconds since 1970; 0 if there are none."""
-    from kvmha.tools.pacemaker.crm_mon import parse_time
-
-    rules = [] if has_restart(root, resource) else _rules_of(root, resource)
-    ends = (date.get("end", "") for rule in rules if rule.get("score") != "0" for date in rule.iter("date_expression"))
-    return max((parse_time(end) or 0.0 for end in ends), default=0.0)
-
-
-def find_end(root: Element, resource: str) -> float:
-    """Return the last end date in a resource's constraints, in seconds since 1970; 0 if there is none."""
-    from kvmha.tools.pacemaker.crm_mon import parse_time
-
-    ends = (date.get("end", "") for rule in _rules_of(root, resource) for date in rule.iter("date_expression"))
-    return max((parse_time(end) or 0.0 for end in ends), default=0.0)
-
-
-def _rules_of(root: Element, resource: str) -> list[Element]:
-    return [rule for location in _constraints_of(root, resource) for rule in location.iterchildren("rule")]
-
-
-def held_node(root: Element, resource: str) -> str:
-    """Return the node on which a resource is held for a move with its disks; nothing where it is not."""
-    expressions = (
-        expression for location in _constraints_of(root, resource) for expression in location.iter("expression")
-    )
-    return next(
-        (expression.get("value", "") for expression in expressions if expression.get("operation") == NOT_EQUAL), ""
-    )
-
-
-NOT_EQUAL = "ne"
-"""The operation that only a constraint has which holds: it bars all nodes but one."""
-
-
-def _constraints_of(root: Element, resource: str) -> list[Element]:
-    """Return the constraints of a resource's move."""
-    return [constraint for constraint in _all_constraints(root) if constraint.get("rsc") == resource]
-
-
-def _all_constraints(root: Element) -> list[Element]:
-    return [constraint for constraint in root.iter("rsc_location") if constraint.get("id", "").startswith(PREFIX)]
-
-
-def _saved_settings(root: Element, resource: str) -> str:
-    """Return what the settings are, for the id of the first rule."""
-    settings = _current_settings(root, resource)
-    return f"{SETTINGS_MARK}{settings.allow_migrate}{SETTINGS_SEPARATOR}{settings.on_fail}"
-
-
-def _add_rule(root: Element, resource: str, score: str, end: str) -> Element:
-    """Add a constraint with one rule, and return the rule, whose id has this end."""
-    name = unused_id(root, f"{PREFIX}{resource}")
-    location = root.makeelement("rsc_location", {"id": name, "rsc": resource})
-    find_or_add_section(root, "constraints").append(location)
-    rule = root.makeelement("rule", {"id": f"{name}{end}", "score": score, "boolean-op": "and"})
-    location.append(rule)
-    return rule
-
-
-def add_node_expression(rule: Element, operation: str, node: str = "") -> None:
-    """Add to a rule what it says of the node's name."""
-    attributes = {"id": f"{editor.find_parent(rule).get('id')}-node", "attribute": "#uname", "operation": operation}
-    rule.append(rule.makeelement("expression", {**attributes, **({"value": node, "type": "string"} if node else {})}))
-
-
-def add_end_date(rule: Element, until: int) -> None:
-    """Have a rule hold until a moment."""
-    end = dates.format_utc(until, f"{dates.SECOND}Z")
-    attributes = {"id": f"{editor.find_parent(rule).get('id')}-end", "operation": "lt", "end": end}
-    rule.append(rule.makeelement("date_expression", attributes))
+    """Return until when the hold of a move counts, in seconds since 1970; 0 if there is none."""
+    hold = holds.find(root, resource, MOVE, DISK_COPY)
+    return max(hold.until or 0.0, hold.stopped_until) if hold else 0.0
 
 
 def zero_scores(root: Element, resource: str) -> None:
-    """Take the weight from those constraints and leave the settings: for a failure that is yet to be forgotten.
+    """Take the weight from a move's hold and leave the settings: for a failure that is yet to be forgotten.
 
     With the settings as they were before, the cluster would act on the failure.
     """
-    for location in _constraints_of(root, resource):
-        for rule in location.iterchildren("rule"):
-            rule.set("score", "0")
+    holds.zero_scores(root, holds.find(root, resource, *MOVES))
 
 
 def remove(root: Element, resource: str) -> None:
-    """Remove those constraints, and put the settings back as they were; none is fine."""
+    """Remove the hold of a move or a restart, and put the settings back as they were; none is fine."""
     for block in root.findall("configuration/resources//op/meta_attributes"):
         if block.get("id", "").endswith(f"{HIDDEN_STOP_MARK}{resource}"):
             editor.remove(block)
-    for location in _constraints_of(root, resource):
-        editor.remove(location)
-        for rule in location.iterchildren("rule"):
-            memory = rule.get("id", "")[len(location.get("id", "")) :]
-            if memory.startswith(SETTINGS_MARK):
-                allow, _, on_fail = memory[len(SETTINGS_MARK) :].partition(SETTINGS_SEPARATOR)
-                _apply_settings(root, resource, MigrationSettings(allow_migrate=allow, on_fail=on_fail))
+    hold = holds.find(root, resource, *MOVES)
+    holds.remove(root, [hold])
+    if hold and hold.note.startswith(SETTINGS_MARK):
+        allow, _, on_fail = hold.note.removeprefix(SETTINGS_MARK).partition(SETTINGS_SEPARATOR)
+        _apply_settings(root, resource, MigrationSettings(allow_migrate=allow, on_fail=on_fail))
 
 
 SETTINGS_MARK = "-was-"
 SETTINGS_SEPARATOR = "-and-"
+
+
+def _format_settings(root: Element, resource: str) -> str:
+    settings = _current_settings(root, resource)
+    return f"{SETTINGS_MARK}{settings.allow_migrate}{SETTINGS_SEPARATOR}{settings.on_fail}"
 
 
 def _current_settings(root: Element, resource: str) -> MigrationSettings:
@@ -285,8 +188,8 @@ def _find_migrate_to(resource: Element) -> Element | None:
 
 
 def constrained_resources(root: Element) -> tuple[str, ...]:
-    """Return the resources that have such a constraint."""
-    return tuple(sorted({constraint.get("rsc", "") for constraint in _all_constraints(root)}))
+    """Return the resources that have the hold of a move or a restart."""
+    return tuple(sorted(hold.resource for hold in holds.read(root, *MOVES)))
 
 
 def find_running_node(root: Element, resource: str, nodes: tuple[str, ...]) -> str:

@@ -1,4 +1,4 @@
-"""The constraints that rank a node lower for a guest while the guest's network is cut there.
+"""The holds that rank a node lower for a guest while the guest's network is cut there.
 
 They give a score to all other nodes. A negative one would keep the guest stopped where that node is the last.
 """
@@ -8,36 +8,23 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 
-from kvmha.policy.cut_networks import SCORE
-from kvmha.tools.pacemaker.cib import Element, editor
-
-PREFIX = "kvmha-network-"
+from kvmha.policy.holds import CUT_NETWORK
+from kvmha.tools.pacemaker.cib import Element, editor, holds
 
 WEAK = re.compile(r"-[0-9]{1,5}")
-"""Scores of colocations that pass on less than a tenth of SCORE, which a guest's stickiness outweighs."""
+"""Scores of colocations that pass on less than a tenth of a hold's, which a guest's stickiness outweighs."""
 
 
 def write(root: Element, avoided: Mapping[str, tuple[str, ...]], *, untouched: Collection[str] = ()) -> None:
     """Have a configuration avoid exactly these nodes, by guest; the ``untouched`` guests keep what they have."""
     left_out = _find_repelling(root).union(untouched)
     wanted = {guest: nodes for guest, nodes in avoided.items() if nodes and guest not in left_out}
-    for location in root.findall("configuration/constraints/rsc_location"):
-        if location.get("id", "").startswith(PREFIX) and location.get("rsc") not in untouched:
-            guest = location.get("rsc", "")
-            nodes = tuple(each.get("value", "") for each in location.iter("expression"))
-            if wanted.get(guest) == nodes:
-                del wanted[guest]
-            else:
-                editor.remove(location)
+    old = [hold for hold in holds.read(root, CUT_NETWORK) if hold.resource not in untouched]
+    kept = {hold.resource for hold in old if wanted.get(hold.resource) == hold.avoided}
+    holds.remove(root, [hold for hold in old if hold.resource not in kept])
     for guest, nodes in wanted.items():
-        name = editor.unused_id(root, f"{PREFIX}{guest}")
-        location = root.makeelement("rsc_location", {"id": name, "rsc": guest})
-        rule = root.makeelement("rule", {"id": f"{name}.rule", "score": str(SCORE), "boolean-op": "and"})
-        for number, node in enumerate(nodes):
-            test = {"attribute": "#uname", "operation": "ne", "value": node, "type": "string"}
-            rule.append(root.makeelement("expression", {"id": f"{name}.node{number}", **test}))
-        location.append(rule)
-        editor.find_or_add_section(root, "constraints").append(location)
+        if guest not in kept:
+            holds.add(root, holds.CibHold(kind=CUT_NETWORK, resource=guest, avoided=nodes))
 
 
 def _find_repelling(root: Element) -> set[str]:

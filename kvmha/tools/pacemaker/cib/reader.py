@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.policy.guest_state import WAIT_META
 from kvmha.policy.scores import parse_score
-from kvmha.tools.pacemaker.cib import history_marks
+from kvmha.tools.pacemaker.cib import history_marks, holds
 from kvmha.tools.pacemaker.cib.editor import find_configuration, read_attributes
 from kvmha.tools.pacemaker.cib.fence_delay import BLOCK_SUFFIX
 from kvmha.tools.pacemaker.cib.properties import effective_properties
@@ -104,6 +104,7 @@ class Reader:
             resources=tuple(resource for resource in resources if resource.kind != "template"),
             templates=tuple(resource for resource in resources if resource.kind == "template"),
             locations=tuple(_parse_location(self, element) for element in limits["rsc_location"]),
+            holds=holds.read(self.root),
             colocations=tuple(_parse_colocation(self, element) for element in limits["rsc_colocation"]),
             orders=tuple(_parse_order(self, element) for element in limits["rsc_order"]),
             tickets=tuple(_parse_ticket(self, element) for element in limits["rsc_ticket"]),

@@ -17,6 +17,7 @@ from kvmha.tools.pacemaker.times import parse_interval_ms
 
 if TYPE_CHECKING:
     from kvmha.policy.cluster_snapshot import ResourceRole
+    from kvmha.tools.pacemaker.cib.holds import CibHold
 
 STONITH = "stonith"
 """The class of fence devices among the agents."""
@@ -251,6 +252,8 @@ class Cib(Record):
     """What stands at the top: those in groups and clones are their children. Templates are not among them."""
     templates: tuple[Resource, ...]
     locations: tuple[Location, ...]
+    holds: tuple[CibHold, ...]
+    """What those of the locations say that kvmha has set for a time."""
     colocations: tuple[Colocation, ...]
     orders: tuple[Order, ...]
     tickets: tuple[Ticket, ...]

@@ -10,7 +10,7 @@ from kvmha.features.backup import schedule
 from kvmha.features.backup.schedule import RunOrder
 from kvmha.policy.backup_records import BackupRecord
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
-from kvmha.policy.own_constraints import MOVE, OwnConstraint
+from kvmha.policy.holds import MOVE, Hold
 from tests.unit.features.backup.test_cluster_records import Cluster
 
 
@@ -58,7 +58,7 @@ def test_a_backup_that_the_cluster_ends_is_not_begun_again_at_once(cluster):
 
 
 def test_no_backup_begins_while_a_guest_is_moved_or_another_backup_is_made(cluster):
-    moved = OwnConstraint(kind=MOVE, resource="web1", node="n2")
+    moved = Hold(kind=MOVE, resource="web1", node="n2")
     cluster.snapshot = cluster.snapshot.replace(own_constraints=(moved,))
     assert list(schedule.make_due_backups(cluster, RunOrder(make=make))) == []
     cluster.snapshot = cluster.snapshot.replace(own_constraints=())

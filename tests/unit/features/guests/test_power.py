@@ -68,7 +68,7 @@ def test_a_move_is_not_disturbed_until_its_time_is_over(demo, capsys, mocker, ve
 
 
 def test_a_restart_does_not_free_a_guest_from_the_only_node_on_which_its_disks_are_whole(demo, capsys):
-    move_constraint.hold(demo.root, "db1", "n1", until=int(demo.wall_clock()) - 1)
+    move_constraint.tie_to_disks(demo.root, "db1", "n1", until=int(demo.wall_clock()) - 1)
     assert "kvmha migrate db1 on n1 reverts" in refuses(demo, capsys, "restart", "db1")
 
 

@@ -47,7 +47,7 @@ def test_a_long_copy_keeps_the_guest_stopped(answers, monkeypatch):
     copy = make_copy(answers)
     ends = []
     cib.apply_edit.side_effect = lambda _host, edit, **_how: edit(None)
-    monkeypatch.setattr(move_constraint, "hold", lambda root, name, source, *, until: ends.append(until))
+    monkeypatch.setattr(move_constraint, "tie_to_disks", lambda root, name, source, *, until: ends.append(until))
     copy._keep_stopped()
     for _ in range(4):
         answers.host.sleep(disk_copy.HOLD_INTERVAL_S / 2)

@@ -413,7 +413,7 @@ def test_a_guest_that_is_held_here_since_its_move_was_killed_has_its_disks_back(
 
 def held_on(node):
     root = cib.parse_tree(CIB)
-    move_constraint.hold(root, "web1", node, until=1_800_000_000)
+    move_constraint.tie_to_disks(root, "web1", node, until=1_800_000_000)
     return cib.format_tree(root)
 
 

@@ -71,7 +71,7 @@ def test_a_guest_that_a_node_holds_is_kept_from_it_until_it_has_gone():
     scores = [(rule.get("score"), rule[0].get("value")) for rule in (to, away)]
     assert scores == [("INFINITY", "n2"), ("-INFINITY", "n1")]
     assert away[1].get("end") == "2027-01-15 08:00:00Z"
-    assert move_constraint.held_node(tree, "web1") == ""
+    assert move_constraint.find_copy_source(tree, "web1") == ""
     move_constraint.remove(tree, "web1")
     assert text(tree) == before
 
@@ -115,21 +115,24 @@ def test_a_guest_that_was_held_has_its_settings_back_whoever_ends_that(meta):
     tree = root(meta)
     before = text(tree)
     for _ in range(2):
-        move_constraint.hold(tree, "web1", "n1", until=NOON)
+        move_constraint.tie_to_disks(tree, "web1", "n1", until=NOON)
     assert move_constraint.constrained_resources(tree) == ("web1",)
     move_constraint.add(
         tree, "web1", "n2", until=NOON, settings=move_constraint.MigrationSettings(allow_migrate="false")
     )
     assert len(tree.findall(".//rsc_location/rule")) == 1
-    assert move_constraint.held_node(tree, "web1") == "", "it is asked to go, not held"
+    assert move_constraint.find_copy_source(tree, "web1") == "", "it is asked to go, not held"
     move_constraint.remove(tree, "web1")
     assert text(tree) == before
 
 
 def test_a_guest_that_is_held_runs_nowhere_for_a_time_and_on_no_other_node_until_that_is_withdrawn():
     tree = root()
-    move_constraint.hold(tree, "web1", "n1", until=NOON)
-    assert (move_constraint.held_node(tree, "web1"), move_constraint.held_node(tree, "web2")) == ("n1", "")
+    move_constraint.tie_to_disks(tree, "web1", "n1", until=NOON)
+    assert (move_constraint.find_copy_source(tree, "web1"), move_constraint.find_copy_source(tree, "web2")) == (
+        "n1",
+        "",
+    )
     first, second = tree.findall(".//rsc_location/rule")
     assert [rule.get("score") for rule in (first, second)] == ["-INFINITY", "-INFINITY"]
     assert [(each.tag, each.get("operation"), each.get("value")) for each in first] == [("expression", "ne", "n1")]
@@ -165,7 +168,10 @@ def test_what_an_older_version_left_is_known_and_undone(kind, holder):
     tree.find("configuration/constraints").append(
         cib.parse_tree(OLDER.format(LEFT_BY_OLDER[kind])).find(".//rsc_location")
     )
-    assert (move_constraint.constrained_resources(tree), move_constraint.held_node(tree, "web1")) == (("web1",), holder)
+    assert (move_constraint.constrained_resources(tree), move_constraint.find_copy_source(tree, "web1")) == (
+        ("web1",),
+        holder,
+    )
     move_constraint.remove(tree, "web1")
     assert text(tree) == text(root(META, OP.format(' on-fail="fence"')))
 
@@ -177,11 +183,14 @@ def test_a_constraint_has_one_rule_and_an_id_of_its_own():
     """Pacemaker 3.0 takes no more, and a guest may be called as the constraint of another one."""
     tree = root()
     for name in ("web1", "web1-1", "web1"):
-        move_constraint.hold(tree, name, "n1", until=NOON)
+        move_constraint.tie_to_disks(tree, name, "n1", until=NOON)
     locations = tree.findall(".//rsc_location")
     assert [len(each.findall("rule")) for each in locations] == [1, 1, 1, 1]
     ids = [each.get("id") for each in tree.iter("*") if each.get("id")]
     assert len(ids) == len(set(ids))
     assert move_constraint.constrained_resources(tree) == ("web1", "web1-1")
     move_constraint.remove(tree, "web1")
-    assert (move_constraint.held_node(tree, "web1"), move_constraint.held_node(tree, "web1-1")) == ("", "n1")
+    assert (move_constraint.find_copy_source(tree, "web1"), move_constraint.find_copy_source(tree, "web1-1")) == (
+        "",
+        "n1",
+    )

@@ -1,4 +1,4 @@
-"""The constraints that kvmha's commands and handlers set for a time, in plain words."""
+"""Holds, the location constraints that kvmha's commands and handlers set for a time, in plain words."""
 
 from __future__ import annotations
 
@@ -12,9 +12,19 @@ DISK_COPY = "disk copy"
 SHUTDOWN = "shutdown"
 EXCLUSION = "exclusion"
 NEW_DISK = "new disk"
-
 STAY = "failed migration"
 TARGET = "migration"
+CUT_NETWORK = "cut network"
+DEFERRED_START = "deferred start"
+
+MOVES = (MOVE, RESTART, DISK_COPY)
+STAYS = (STAY, TARGET)
+
+MISSING = "missing"
+TOO_SMALL = "too-small"
+POOL_FULL = "pool-full"
+REPLICA_BANS = (TOO_SMALL, POOL_FULL, MISSING)
+"""Why a node may not run a replica until its repair: that is too small, would fill the pool, or is not there."""
 
 EFFECTS = {
     STAY: "stays on {node} after a failed migration, although another node is preferred",
@@ -26,6 +36,7 @@ EFFECTS = {
     EXCLUSION: "banned from {node}, whose replica may be out of date",
     NEW_DISK: "tied to {node} while its disk is being made",
 }
+"""Of the kinds that a snapshot has. The status has other words for the rest."""
 
 _IF_DEAD = "if that command has died,"
 
@@ -43,7 +54,7 @@ REMEDIES = {
 }
 
 
-class OwnConstraint(Record):
+class Hold(Record):
     """What one command or handler has set for one resource. Times are seconds since the epoch."""
 
     kind: str
