@@ -29,9 +29,9 @@ from kvmha.alert import Alert, boot_loop, transient_standby
 from kvmha.errors import UserError
 from kvmha.host import NOTE_LIMIT_S, CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy import shutdown
 from kvmha.policy.power_agents import POWER_ON_NODES, power_on_error
 from kvmha.remedy import advise, with_remedy
+from kvmha.store.attributes import SHUTTING_DOWN, UPS_STANDBY
 from kvmha.store.files import POWER_ON_NOTES, STANDBY_NOTES
 from kvmha.tools.pacemaker import crm_mon, crm_node, stonith_admin
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, FenceEvent
@@ -82,7 +82,7 @@ POLL_S = 5.0
 
 def find_reason_against(host: Host, status: ClusterStatus, node: str) -> str:
     """Return why a fenced node must not be switched on; empty if it may."""
-    if any(other.is_online and shutdown.ATTRIBUTE in other.attributes for other in status.nodes):
+    if any(other.is_online and SHUTTING_DOWN.place in other.attributes for other in status.nodes):
         return "the cluster shuts down"
     last = _find_last(host, status, node, "success")
     is_back = any(each.name == node and (each.is_online or each.is_pending) for each in status.nodes)
@@ -139,13 +139,13 @@ def _find_last(host: Host, status: ClusterStatus, node: str, *results: str) -> F
 def is_set_aside(host: Host, status: ClusterStatus, live: Cib | None, node: str) -> bool:
     """Tell whether a node was lost in a standby or maintenance that is not that of an update or of its UPS."""
     from kvmha.cluster.state.update_record import find_updated_node
-    from kvmha.tools.pacemaker.cib import is_true, ups_drain
+    from kvmha.tools.pacemaker.cib import is_true
 
     last = _find_last(host, status, node, "success")
     if live is None or (last is not None and not last.is_by_cluster) or find_updated_node(live) == node:
         return False
     attributes = next((each.attributes for each in live.nodes if each.name == node), {})
-    is_standby = is_true(attributes.get("standby", "")) and ups_drain.STANDBY_MARK not in attributes
+    is_standby = is_true(attributes.get("standby", "")) and UPS_STANDBY.place not in attributes
     if is_standby or is_true(attributes.get("maintenance", "")):
         return True
     return host.call_with_timeout(

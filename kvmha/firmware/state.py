@@ -13,6 +13,7 @@ from kvmha.policy import firmware_copies
 from kvmha.policy.firmware_copies import FirmwareRecord
 from kvmha.remedy import advise, with_remedy
 from kvmha.storage.guest_user import find_guest_user
+from kvmha.store.blocks import FIRMWARE
 from kvmha.store.files import FIRMWARE_LOCKS
 from kvmha.tools import libvirt
 from kvmha.tools.pacemaker import crm_attribute, crm_mon
@@ -189,8 +190,8 @@ class GuestFirmware:
 
     def _query_record(self) -> FirmwareRecord | None:
         """Return the guest's record; None if it has none, or no cluster runs here."""
-        name = firmware_copies.property_name(self._resource)
-        record = firmware_copies.parse_record(crm_attribute.read_property(self._host, name, timeout=self._limit()))
+        name = FIRMWARE.name_of(self._resource)
+        record = FIRMWARE.load(crm_attribute.read_property(self._host, name, timeout=self._limit()), FirmwareRecord)
         return record if record is not None and record.uuid == self._uuid else None
 
     def _spread(self, generation: int, files: Mapping[str, bytes], before: FirmwareRecord | None) -> dict[str, str]:
@@ -199,9 +200,9 @@ class GuestFirmware:
         held.update({node: generation for node, answer in answers.items() if answer is None})
         record = FirmwareRecord(uuid=self._uuid, generation=generation, copies=held)
         if record != before:
-            name = firmware_copies.property_name(self._resource)
-            text = firmware_copies.format_record(record)
-            crm_attribute.write_property(self._host, firmware_copies.BLOCK, name, text, timeout=self._limit())
+            name = FIRMWARE.name_of(self._resource)
+            text = FIRMWARE.render(record)
+            crm_attribute.write_property(self._host, FIRMWARE.place, name, text, timeout=self._limit())
         return {node: str(answer) for node, answer in answers.items() if answer is not None}
 
     # ----------------------------------------------------------- the other nodes

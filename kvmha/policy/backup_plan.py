@@ -16,6 +16,7 @@ from kvmha.policy.scores import INFINITY
 from kvmha.policy.time_window import DAY_MIN, parse_window
 from kvmha.policy.units import DAY_S
 from kvmha.record import Record
+from kvmha.store.attributes import RUNNING_BACKUP
 
 NEVER = "never"
 """In the place of a guest's interval: it is not backed up."""
@@ -338,9 +339,9 @@ def running_backups(snapshot: ClusterSnapshot) -> dict[str, dict[str, float]]:
     for node in snapshot.nodes:
         if node.is_online:
             for name, value in node.attributes.items():
-                if name.startswith(backup_records.RUNNING):
+                if name.startswith(RUNNING_BACKUP.place):
                     since = float(value) if value.isascii() and value.isdecimal() else 0.0
-                    running.setdefault(name[len(backup_records.RUNNING) :], {})[node.name] = since
+                    running.setdefault(name[len(RUNNING_BACKUP.place) :], {})[node.name] = since
     return running
 
 

@@ -6,35 +6,17 @@ Invariant: a record that cannot be read, or is of another version, says nothing.
 
 from __future__ import annotations
 
-import json
-
 from kvmha.policy.units import CLOCK_AHEAD_S
 from kvmha.record import Record, plain
-from kvmha.store.decoding import from_plain
+from kvmha.store.blocks import BACKUPS, PROOFS, UPKEEP
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
-    from typing import Final, Literal, TypeVar
+    from typing import Final, Literal
 
-    R = TypeVar("R", bound=Record)
     ProofState = Literal["answers", "booted", "unknown", "failed"]
 
-BLOCK = "kvmha-backups"
-"""The block of the cluster's properties that has the records: one for each guest, which any node replaces alone."""
-
-# What their names begin with; the guest's name follows.
-BACKUP = "kvmha-backup-"
-PROOF = "kvmha-proof-"
-
-UPKEEP = "kvmha-upkeep"
-"""The name of the record of the repositories' maintenance, in the same block."""
-
-RUNNING = "kvmha-backup-"
-"""The beginning of the name of the transient attribute by which a node marks a backup that it is making: it vanishes
-with the node. Its value is the time at which the backup began."""
-
-VERSION = 1
 
 SAID_LIMIT = 160
 
@@ -134,34 +116,14 @@ def format_record(record: BackupRecord | ProofRecord | UpkeepRecord) -> str:
         name: round(value, 1) if isinstance(value, float) else value[:SAID_LIMIT] if isinstance(value, str) else value
         for name, value in plain(record).items()
     }
-    return json.dumps({"version": VERSION, **values}, separators=(",", ":"))
-
-
-def _parse(text: str, kind: type[R]) -> R | None:
-    """Return a record; fields that came later are ignored."""
-    try:
-        values = json.loads(text)
-        return from_plain(kind, values) if values["version"] == VERSION else None
-    except (ValueError, TypeError, KeyError):
-        return None
+    return BACKUPS.render(values)
 
 
 def parse_upkeep(properties: Mapping[str, str]) -> UpkeepRecord:
     """Return the record of the repositories' maintenance, from the properties of the block."""
-    return _parse(properties.get(UPKEEP, ""), UpkeepRecord) or UpkeepRecord()
+    return UPKEEP.find(properties, UpkeepRecord) or UpkeepRecord()
 
 
 def parse_records(properties: Mapping[str, str]) -> tuple[dict[str, BackupRecord], dict[str, ProofRecord]]:
     """Return the last backups and the last proofs by guest, from the properties of the block."""
-    backups = {}
-    proofs = {}
-    for name, text in properties.items():
-        if name.startswith(PROOF):
-            proof = _parse(text, ProofRecord)
-            if proof is not None:
-                proofs[name[len(PROOF) :]] = proof
-        elif name.startswith(BACKUP):
-            backup = _parse(text, BackupRecord)
-            if backup is not None:
-                backups[name[len(BACKUP) :]] = backup
-    return backups, proofs
+    return BACKUPS.find_all(properties, BackupRecord), PROOFS.find_all(properties, ProofRecord)

@@ -6,18 +6,15 @@ while another node has the network.
 
 from __future__ import annotations
 
-import json
-
 from kvmha.policy.network_links import Link, why_link_cut
 from kvmha.record import Record
+from kvmha.store.attributes import CUT_NETWORKS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
+    from typing import Any
 
-# The transient attribute with a node's report; a node without a cut network has none.
-ATTRIBUTE = "kvmha-cut-networks"
-VERSION = 1
 
 PATIENCE_S = 25.0
 """How long a network is cut before guests leave: all nodes have reported by then if a switch restarts."""
@@ -67,23 +64,22 @@ def renew_report(before: str, reasons: Mapping[str, str], *, now: float) -> str:
     """Return the value of the attribute. Its time is that at which the last of these networks was found cut."""
     known = parse_report(before)
     since = known.since if known is not None and reasons.keys() <= known.reasons.keys() else int(now)
-    values = {"version": VERSION, "since": since, "networks": dict(reasons)}
-    return json.dumps(values, separators=(",", ":"), sort_keys=True) if reasons else ""
+    return CUT_NETWORKS.render({"since": since, "networks": dict(reasons)}) if reasons else ""
 
 
 def parse_report(text: str) -> CutNetworks | None:
     """Return a node's report; None for none, and for one of another version."""
-    try:
-        values = json.loads(text)
-        reasons = {str(name): str(reason) for name, reason in values["networks"].items()}
-        return CutNetworks(reasons=reasons, since=int(values["since"])) if values["version"] == VERSION else None
-    except (ValueError, TypeError, KeyError, AttributeError, OverflowError):
-        return None
+    return CUT_NETWORKS.load(text, _decode_report)
+
+
+def _decode_report(values: Mapping[str, Any]) -> CutNetworks:
+    reasons = {str(name): str(reason) for name, reason in values["networks"].items()}
+    return CutNetworks(reasons=reasons, since=int(values["since"]))
 
 
 def parse_node_reports(attributes: Mapping[str, Mapping[str, str]]) -> dict[str, CutNetworks]:
     """Return the reports by node, from the attributes of each node."""
-    reports = {node: parse_report(values.get(ATTRIBUTE, "")) for node, values in attributes.items()}
+    reports = {node: parse_report(CUT_NETWORKS.find(values)) for node, values in attributes.items()}
     return {node: report for node, report in reports.items() if report is not None}
 
 

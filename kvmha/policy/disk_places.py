@@ -8,23 +8,15 @@ Invariant: a guest starts from no other place than the recorded one. A place tha
 
 from __future__ import annotations
 
-import json
 import re
+from collections.abc import Mapping
 
 from kvmha.record import Record
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from collections.abc import Mapping
+from kvmha.store.blocks import PLACES
 
 SHARED = "shared"
 OWN = "own"
 
-# The id of the properties with the records, and what stands before a guest's UUID in their names.
-BLOCK = "kvmha-places"
-PREFIX = "kvmha-places-"
-
-VERSION = 1
 
 OTHER_DISK = "the disk that it last wrote as "
 """What a node lacks that has another disk at a path, or none; the path follows."""
@@ -41,7 +33,7 @@ class DiskRecord(Record):
 
 def property_name(key: str) -> str:
     """Return the name of the property with a guest's record; ``key`` is its definition's UUID, or else its name."""
-    return PREFIX + re.sub(r"[^\w.-]", lambda letter: f"_{ord(letter[0]):x}", key, flags=re.ASCII)
+    return PLACES.name + re.sub(r"[^\w.-]", lambda letter: f"_{ord(letter[0]):x}", key, flags=re.ASCII)
 
 
 def forget_command(key: str) -> str:
@@ -49,21 +41,10 @@ def forget_command(key: str) -> str:
     return f"crm_attribute --delete --name {property_name(key)}"
 
 
-def format_record(record: DiskRecord) -> str:
-    """Return the value of such a property."""
-    values = {"version": VERSION, "nodes": record.nodes, "places": dict(record.places)}
-    return json.dumps(values, separators=(",", ":"), sort_keys=True)
-
-
 def parse_record(text: str) -> DiskRecord | None:
     """Return the record in a property; None for none, and for one of another version."""
-    try:
-        values = json.loads(text)
-        places = {str(path): str(place) for path, place in values["places"].items()}
-        record = DiskRecord(nodes=tuple(map(str, values["nodes"])), places=places)
-        return record if values["version"] == VERSION and record.nodes else None
-    except (ValueError, TypeError, KeyError, AttributeError):
-        return None
+    record = PLACES.load(text, DiskRecord)
+    return record if record is not None and record.nodes else None
 
 
 def find_other_disks(record: DiskRecord | None, node: str, places: Mapping[str, str]) -> tuple[str, ...]:

@@ -7,13 +7,12 @@ several trials the last one counts, whatever the ones before it said.
 
 from __future__ import annotations
 
-import json
-
 from kvmha.policy.formats import format_count
 from kvmha.policy.units import CLOCK_AHEAD_S as CLOCK_AHEAD_S
 from kvmha.policy.units import DAY_S
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
+from kvmha.store.attributes import FENCE_TRIALS, LAST_FENCING
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -21,12 +20,6 @@ if TYPE_CHECKING:
     from typing import Any, Final, Literal
 
     TrialState = Literal["on", "off", "answers", "failed"]
-
-ATTRIBUTE = "kvmha-fence-proof"
-"""The permanent attribute in which each node keeps what came of its own trials, so that every node knows of all."""
-
-FENCED_ATTRIBUTE = "kvmha-fenced"
-"""The permanent attribute that keeps when a node was last fenced: Pacemaker's history ends with the cluster's stop."""
 
 
 MOST_TRIES = 9
@@ -155,8 +148,7 @@ def merge_trials(
 
 def format_trials(trials: Iterable[FenceTrial]) -> str:
     """Return one node's trials as the value of its attribute: short, since every node of the cluster keeps it."""
-    rows = [_trial_row(trial) for trial in trials]
-    return json.dumps(rows, separators=(",", ":"))
+    return FENCE_TRIALS.render([_trial_row(trial) for trial in trials])
 
 
 def _trial_row(trial: FenceTrial) -> list[Any]:
@@ -172,11 +164,7 @@ def _trial_row(trial: FenceTrial) -> list[Any]:
 
 def parse_trials(node: str, text: str) -> tuple[FenceTrial, ...]:
     """Return the trials in a node's attribute; nothing for what is none, since what is not known is not proven."""
-    try:
-        rows = json.loads(text)
-        return tuple(_parse_trial(node, row) for row in rows)
-    except (ValueError, TypeError, IndexError, AttributeError):
-        return ()
+    return FENCE_TRIALS.load(text, lambda rows: tuple(_parse_trial(node, row) for row in rows)) or ()
 
 
 def _parse_trial(node: str, row: Any) -> FenceTrial:
@@ -208,7 +196,7 @@ def power_cycle_trial(path: FencePath, *, at: float) -> FenceTrial:
 
 
 def format_fencing(node: str, at: float, paths: Iterable[FencePath]) -> str:
-    """Return the value of FENCED_ATTRIBUTE: the time, and the options with which the node's devices have done it."""
+    """Return the value of LAST_FENCING: the time, and the options with which the node's devices have done it."""
     return " ".join((str(int(at)), *sorted({path.options for path in paths if path.target == node})))
 
 
@@ -216,7 +204,7 @@ def find_kept_fencing(
     node: str, attributes: Mapping[str, str], paths: Sequence[FencePath], trials: Iterable[FenceTrial]
 ) -> float:
     """Return when a node was last switched off by the devices that it has now; 0 if nothing is kept of that."""
-    text = attributes.get(FENCED_ATTRIBUTE, "")
+    text = LAST_FENCING.find(attributes)
     at = text.partition(" ")[0][:12]
     kept = float(at) if at.isdecimal() and text == format_fencing(node, float(at), paths) else 0.0
     return max([kept, *(trial.cycled_at for trial in trials if trial.target == node and trial.path in paths)])
@@ -225,7 +213,7 @@ def find_kept_fencing(
 def parse_node_trials(attributes: Mapping[str, Mapping[str, str]]) -> tuple[FenceTrial, ...]:
     """Return the trials of all nodes, from the attributes of each."""
     return tuple(
-        trial for node, values in sorted(attributes.items()) for trial in parse_trials(node, values.get(ATTRIBUTE, ""))
+        trial for node, values in sorted(attributes.items()) for trial in parse_trials(node, FENCE_TRIALS.find(values))
     )
 
 

@@ -5,19 +5,12 @@ A generation is the time at which a state was read, in seconds since the epoch, 
 
 from __future__ import annotations
 
-import json
-
 from kvmha.record import Record
-from kvmha.store.decoding import from_plain
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-BLOCK = "kvmha-firmware"
-"""The set of cluster properties with a record for each guest."""
-
-VERSION = 1
 
 MISSING = "copy of its UEFI variables and TPM"
 """What stands among the missing files of a node without any copy."""
@@ -29,25 +22,6 @@ class FirmwareRecord(Record):
     uuid: str
     generation: int
     copies: Mapping[str, int] = {}
-
-
-def property_name(resource: str) -> str:
-    """Return the name of a guest's record."""
-    return f"{BLOCK}-{resource}"
-
-
-def format_record(record: FirmwareRecord) -> str:
-    """Return a record as the value of a property."""
-    values = {"version": VERSION, "uuid": record.uuid, "generation": record.generation, "copies": dict(record.copies)}
-    return json.dumps(values, separators=(",", ":"), sort_keys=True)
-
-
-def parse_record(text: str) -> FirmwareRecord | None:
-    """Return the record in a property, without the fields of later releases; None if it is not one."""
-    try:
-        return from_plain(FirmwareRecord, json.loads(text))
-    except ValueError:
-        return None
 
 
 def next_generation(now: float, *known: int) -> int:

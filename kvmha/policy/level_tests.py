@@ -6,17 +6,12 @@ for every level with one of its devices, whatever their options, until that leve
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, Literal
 
 from kvmha.policy.fencing_proof import SAID_LIMIT, FencePath
 from kvmha.record import Record
-
-ATTRIBUTE = "kvmha-fence-levels"
-"""The permanent attribute of a node that keeps the tests of its own fencing."""
-
-VERSION = 1
+from kvmha.store.attributes import LEVEL_TESTS
 
 # The node died and no other; it ran on, another died, or a device failed; the test is under way, or was cut short.
 LevelTestResult = Literal["passed", "failed", "begun"]
@@ -89,16 +84,13 @@ def format_tests(tests: Iterable[LevelTest]) -> str:
         }
         for test in tests
     ]
-    return json.dumps({"version": VERSION, "tests": rows}, separators=(",", ":"))
+    return LEVEL_TESTS.render({"tests": rows})
 
 
 def parse_tests(target: str, attributes: Mapping[str, str]) -> tuple[LevelTest, ...]:
     """Return the tests in a node's attributes; nothing for what cannot be read, which leaves its levels unproven."""
-    try:
-        stored = json.loads(attributes.get(ATTRIBUTE, ""))
-        return tuple(_parse_test(target, row) for row in stored["tests"]) if stored["version"] == VERSION else ()
-    except (ValueError, TypeError, KeyError, AttributeError):
-        return ()
+    text = LEVEL_TESTS.find(attributes)
+    return LEVEL_TESTS.load(text, lambda stored: tuple(_parse_test(target, row) for row in stored["tests"])) or ()
 
 
 def _parse_test(target: str, row: Any) -> LevelTest:

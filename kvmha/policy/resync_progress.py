@@ -17,9 +17,6 @@ LEAST_PROGRESS_KIB = 100 * STALL_S
 RECONNECT_S = 600.0
 """Seconds between two new connections for one that has stalled."""
 
-STALLED_ATTRIBUTE = "kvmha-stalled-resyncs"
-"""A private attribute of the receiving node: ``resource:paused_by`` for each that has stalled."""
-
 
 class ResyncSample(Record):
     """What remained at one moment."""

@@ -18,17 +18,11 @@ the only one."""
 HELPED_S = 900.0
 """Seconds after a restart and the time to boot. If the service fails again sooner, the restart has not helped."""
 
-RESTARTS_ATTRIBUTE = "kvmha-restarts-"
-"""With the guest's name, a private attribute of the nodes; ``format_restarts`` makes its value."""
 
 VERSION = "1"
 
 ANSWERED_FILE = "VirtualDomain-answered"
 """The state file with ``digest_probes`` of the probes that have last ``answered`` on this node. It outlives a stop."""
-
-# The cluster's properties with the same; a name is this and the guest's.
-ANSWERED_BLOCK = "kvmha-answered"
-ANSWERED_PROPERTY = "kvmha-answered-"
 
 
 def select_probes(address: str, scripts: str) -> tuple[str, ...]:

@@ -8,9 +8,6 @@ from collections.abc import Collection, Mapping, Sequence
 from kvmha.policy.start_order import start_waves
 from kvmha.record import Record
 
-ATTRIBUTE = "kvmha-shutdown"
-"""The transient attribute of a node that takes part in a shutdown of the whole cluster."""
-
 NODES_S = 60.0
 """Seconds for all that follows the guests: DRBD, Pacemaker, and the hosts' own shutdown."""
 

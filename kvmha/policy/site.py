@@ -6,6 +6,8 @@ Times are seconds since the epoch. A backup is known by its guest and its time: 
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy.backup_records import UpkeepRecord
 from kvmha.policy.formats import format_bytes
@@ -13,11 +15,7 @@ from kvmha.policy.site_switch import SERVED, DiskMark, Taken
 from kvmha.record import Record
 from kvmha.remedy import advise
 
-TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-    from typing import Final, Literal
-
     from kvmha.policy.backup_records import ProofState
     from kvmha.policy.site_switch import SwitchStage
 

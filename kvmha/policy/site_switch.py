@@ -31,7 +31,6 @@ GIVEN_UP: tuple[SwitchStage, ...] = (RELEASED, UNDONE)
 HOME = "home"
 STANDBY = "standby"
 
-WATCH = "/var/lib/kvmha/site/watch.json"
 
 MOMENT_S = 0.0005
 """Two backups of a guest differ by more."""

@@ -12,21 +12,14 @@ from typing import Any
 
 from kvmha.policy.formats import format_count
 from kvmha.policy.units import HOUR_S
-
-ATTRIBUTE = "kvmha-start-files"
-"""The transient attribute in which each node keeps its report."""
-
-LOCKS_ATTRIBUTE = "kvmha-lock-times"
-"""The transient attribute with the seconds for which servers keep each guest's disks locked, as the node sees them."""
+from kvmha.store.attributes import LOCK_TIMES, START_FILES
+from kvmha.store.row import COMPACT
 
 REFUSED = "a definition that libvirt takes"
 """What a node lacks whose libvirt refuses a guest's definition; libvirt's words follow."""
 
 NO_ANSWER = "an answer of libvirt"
 """What a node lacks whose libvirt is away; the error follows."""
-
-VERSION = 1
-"""The version of the report's text; a reader ignores any other."""
 
 
 FRESH_S = 24 * HOUR_S
@@ -41,7 +34,6 @@ CLOCK_AHEAD_S = 60.0
 FILES_NAMED = 3
 """How many files are named for each guest."""
 
-SEPARATORS = (",", ":")
 
 MAX_LENGTH = 8000
 """The longest report in characters, since every node of the cluster keeps it: some 400 guests."""
@@ -59,7 +51,7 @@ def format_report(missing: Mapping[str, tuple[str, ...]], *, at: float) -> str:
     left = MAX_LENGTH - len(_dump(at, guests))
     for guest in (*lacking, *sorted(missing.keys() - lacking.keys())):
         entry = _shorten(missing[guest], named)
-        left -= len(json.dumps({guest: entry}, separators=SEPARATORS)) - 1
+        left -= len(json.dumps({guest: entry}, separators=COMPACT["separators"])) - 1
         if left < 0:
             break
         guests[guest] = entry
@@ -72,18 +64,17 @@ def _shorten(files: tuple[str, ...], named: int) -> list[str | int]:
 
 
 def _dump(at: float, guests: Mapping[str, list[str | int]]) -> str:
-    return json.dumps({"version": VERSION, "at": int(at), "guests": guests}, separators=SEPARATORS)
+    return START_FILES.render({"at": int(at), "guests": guests})
 
 
 def parse_report(text: str, *, now: float) -> dict[str, tuple[str, ...]] | None:
     """Return the missing files by guest; None for a report that says nothing."""
-    try:
-        report = json.loads(text)
-        if report["version"] != VERSION or not -CLOCK_AHEAD_S <= now - report["at"] <= FRESH_S:
-            return None
-        return {str(guest): _file_names(entry) for guest, entry in report["guests"].items()}
-    except (ValueError, TypeError, KeyError, AttributeError, OverflowError):
-        return None
+
+    def decode(report: Mapping[str, Any]) -> dict[str, tuple[str, ...]] | None:
+        is_fresh = -CLOCK_AHEAD_S <= now - report["at"] <= FRESH_S
+        return {str(guest): _file_names(entry) for guest, entry in report["guests"].items()} if is_fresh else None
+
+    return START_FILES.load(text, decode)
 
 
 def _file_names(entry: list[Any]) -> tuple[str, ...]:
@@ -96,7 +87,7 @@ def parse_node_reports(
     attributes: Mapping[str, Mapping[str, str]], *, now: float
 ) -> dict[str, dict[str, tuple[str, ...]]]:
     """Return the missing files by node and guest, from the attributes of each node; without nodes that say nothing."""
-    reports = {node: parse_report(values.get(ATTRIBUTE, ""), now=now) for node, values in attributes.items()}
+    reports = {node: parse_report(START_FILES.find(values), now=now) for node, values in attributes.items()}
     return {node: report for node, report in reports.items() if report is not None}
 
 
@@ -104,26 +95,23 @@ def without_silence(text: str) -> str:
     """Return a report without the silence of libvirt. A guest that lacked nothing else was not looked at in full."""
     if NO_ANSWER not in text:
         return text
-    try:
-        report = json.loads(text)
+
+    def rewrite(report: Mapping[str, Any]) -> str:
         guests = {}
         for guest, entry in report["guests"].items():
             rest = [name for name in entry if not str(name).startswith(NO_ANSWER)]
             if rest or not entry:
                 guests[guest] = rest
-        return json.dumps({**report, "guests": guests}, separators=SEPARATORS)
-    except (ValueError, TypeError, KeyError, AttributeError):
-        return text
+        return START_FILES.render({**report, "guests": guests})
+
+    return START_FILES.load(text, rewrite) or text
 
 
 def renew_report(before: str, missing: Mapping[str, tuple[str, ...]], *, now: float) -> str:
     """Return the report to write in the place of another one; empty where that says the same and is not old."""
-    try:
-        at = json.loads(before)["at"]
-        if 0 <= now - at <= RENEW_S and before == format_report(missing, at=at):
-            return ""
-    except (ValueError, TypeError, KeyError, OverflowError):
-        pass
+    at = START_FILES.load(before, lambda report: float(report["at"]))
+    if at is not None and 0 <= now - at <= RENEW_S and before == format_report(missing, at=at):
+        return ""
     return format_report(missing, at=now) if missing or before else ""
 
 
@@ -136,7 +124,7 @@ def parse_lock_times(attributes: Mapping[str, Mapping[str, str]]) -> dict[str, i
     """Return the longest time that any node reports for each guest, from the attributes of each node."""
     times: dict[str, int] = {}
     for values in attributes.values():
-        for guest, _, seconds in (pair.partition("=") for pair in values.get(LOCKS_ATTRIBUTE, "").split()):
+        for guest, _, seconds in (pair.partition("=") for pair in LOCK_TIMES.find(values).split()):
             if seconds.isascii() and seconds.isdigit():
                 times[guest] = max(times.get(guest, 0), int(seconds))
     return times

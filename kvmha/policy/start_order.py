@@ -9,9 +9,6 @@ if TYPE_CHECKING:
 WAIT_LIMIT_S = 300.0
 """Seconds for which a guest waits at most."""
 
-WAIT_ATTRIBUTE = "kvmha-waits-"
-"""With a guest's name, its node's attribute while it waits: since when, and for what (``1798362000 db1,db2``)."""
-
 
 def start_waves(after: Mapping[str, Sequence[str]]) -> tuple[tuple[str, ...], ...]:
     """Return the guests in waves, the first wave first, each sorted; a guest comes later than all that it names.

@@ -6,14 +6,12 @@ node begins.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping, Sequence, Sized
 from typing import Final, Literal
 
 from kvmha.policy.formats import format_count, format_duration
 from kvmha.policy.package_updates import PackageUpdate
-from kvmha.record import Record, plain
-from kvmha.store.decoding import from_plain
+from kvmha.record import Record
 
 # The phases of a node. It is empty while packages are installed and while it reboots; then its guests return.
 UpdatePhase = Literal["waiting", "draining", "installing", "rebooting", "returning", "done"]
@@ -29,15 +27,10 @@ RUNNING: Final = "running"
 STOPPED: Final = "stopped"
 FINISHED: Final = "finished"
 
-FORMAT = 1
 
 MOST_DIFFERENCES = 20
 
 WHY_LEFT_OUT = "held, excluded, phased, or in conflict with another package"
-
-
-class UnreadableUpdate(ValueError):
-    """The record of an update cannot be read; the message says why."""
 
 
 class NodeNetwork(Record):
@@ -115,24 +108,6 @@ class UpdateRun(Record):
             for node in self.nodes
             if node.phase != DONE
         )
-
-
-def format_run(run: UpdateRun) -> str:
-    """Return a run as text."""
-    return json.dumps({"format": FORMAT, **plain(run)}, separators=(",", ":"))
-
-
-def parse_run(text: str) -> UpdateRun:
-    """Return a run from its text; fields that came later are ignored. Raises UnreadableUpdate."""
-    try:
-        values = json.loads(text)
-        if values["format"] > FORMAT:
-            raise UnreadableUpdate("written by a newer kvmha (upgrade kvmha on this node)")
-        return from_plain(UpdateRun, values)
-    except (ValueError, KeyError, TypeError, AttributeError) as error:
-        if isinstance(error, UnreadableUpdate):
-            raise
-        raise UnreadableUpdate(f"damaged: {error}") from None
 
 
 def shorten_differences(differences: Sequence[str]) -> tuple[str, ...]:

@@ -16,10 +16,11 @@ import json
 import re
 from xml.etree import ElementTree
 
-from kvmha.host import CommandError
 from kvmha.record import Record, plain
+from kvmha.store.attributes import DEFINITIONS_SEAL
+from kvmha.store.blocks import COPIED, DEFINITIONS, PLACES
 from kvmha.store.files import DEFINITION_COPY
-from kvmha.tools.pacemaker import attrd_updater, guest_definitions
+from kvmha.tools.pacemaker import guest_definitions, node_attributes
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError, StoredDefinition
 
 TYPE_CHECKING = False
@@ -28,29 +29,6 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
 
-
-ATTRIBUTE = "kvmha-definitions-1"
-"""A private attribute with the seal of a node's copy. A node that has one has been a member since it wrote that."""
-
-RECORD_BLOCKS = (
-    "kvmha-absences",
-    "kvmha-answered",
-    "kvmha-applied",
-    "kvmha-backups",
-    "kvmha-comparisons",
-    "kvmha-deleted-minor-1",
-    "kvmha-description",
-    "kvmha-disks",
-    "kvmha-firmware",
-    "kvmha-genids",
-    "kvmha-images",
-    "kvmha-open-disks",
-    "kvmha-places",
-    "kvmha-removed-snapshots",
-    "kvmha-site",
-    "kvmha-undo-snapshots",
-)
-"""kvmha's other properties, but for those of commands that are under way."""
 
 SAVED_FOLDER = "/var/lib/pacemaker/cib"
 SAVED_FILE = re.compile(r"cib\.xml|cib-[0-9]+\.raw")
@@ -129,7 +107,9 @@ def renew(host: Host, node: str, cib: str) -> bool:
         # The status reports both, and the old file still says what was true at its version.
         return True
     is_current = all(copy.guests[name].is_current for name in live.missing if name in copy.guests)
-    attrd_updater.write(host, ATTRIBUTE, _make_seal(copy, live) if is_current else "doubtful", timeout=TIMEOUT_S)
+    node_attributes.write(
+        host, DEFINITIONS_SEAL, _make_seal(copy, live) if is_current else "doubtful", timeout=TIMEOUT_S
+    )
     return is_current
 
 
@@ -138,7 +118,7 @@ def parse_configuration(text: str | bytes) -> Configuration:
     root = ElementTree.fromstring(text)
     blocks = {each.get("id"): _read_pairs(each, "nvpair") for each in root.iterfind("configuration/crm_config/*")}
     try:
-        definitions = guest_definitions.from_properties(blocks.get(guest_definitions.PROPERTY, {}))
+        definitions = guest_definitions.from_properties(blocks.get(DEFINITIONS.place, {}))
     except guest_definitions.DamagedError:
         definitions = {}
     templates = {each.get("id"): _read_pairs(each, "instance_attributes/nvpair") for each in root.iter("template")}
@@ -150,7 +130,7 @@ def parse_configuration(text: str | bytes) -> Configuration:
     return Configuration(
         version=(int(root.get("admin_epoch", "0")), int(root.get("epoch", "0"))),
         definitions=definitions,
-        records={name: blocks[name] for name in RECORD_BLOCKS if blocks.get(name)},
+        records={name: blocks[name] for name in COPIED if blocks.get(name)},
         needed=tuple(needed),
     )
 
@@ -162,9 +142,8 @@ def _read_pairs(element: ElementTree.Element, path: str) -> dict[str, str]:
 def _catch_up(host: Host, node: str, copy: NodeCopy, live: Configuration) -> NodeCopy:
     if live.definitions and not live.missing:
         return _advance(copy, live, has_stayed=False)
-    seals: Mapping[str, str] = {}
-    with contextlib.suppress(CommandError):
-        seals = attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}
+    # A node that has a seal has been a member since it wrote that.
+    seals = node_attributes.try_of_all_nodes(host, DEFINITIONS_SEAL, timeout=TIMEOUT_S)
     saved = _wait_for_saved(host, copy, live)
     # Pacemaker keeps its last 100.
     has_stayed = node in seals and any(version <= copy.version for version in saved)
@@ -209,7 +188,7 @@ def _make_seal(copy: NodeCopy, live: Configuration) -> str:
     definitions = [
         plain(copy.guests[name].stored.replace(passwords={})) for name in live.missing if name in copy.guests
     ]
-    content = (live.version, definitions, copy.lost_records.get("kvmha-places"))
+    content = (live.version, definitions, copy.lost_records.get(PLACES.place))
     return hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()
 
 

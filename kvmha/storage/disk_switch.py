@@ -38,7 +38,7 @@ def end_moves(host: Host, libvirt: DiskChanges, guest: GuestIdentity, name: str,
     def forbid_switch(root: Element) -> None:
         stored = guest_definitions.read(root).get(guest.name)
         copies.clear()
-        for disk in pool_disks.read(cib.read_records(root)).values():
+        for disk in pool_disks.read(root).values():
             if (disk.guest, disk.work) == (name, MOVE):
                 copies[disk] = stored is not None and disk_elements.find_source(stored.xml, disk.target) == disk.source
                 if disk.work_size and not copies[disk]:

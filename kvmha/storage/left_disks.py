@@ -9,17 +9,16 @@ Invariant: a mark that cannot be read or written makes nothing fail.
 
 from __future__ import annotations
 
-import base64
 import contextlib
 import os
-import zlib
 
 from kvmha.host import CommandError
 from kvmha.record import Record
+from kvmha.store.attributes import LEFT_DISK_MARKS
 from kvmha.store.files import LEFT_DISKS, LEFT_DISKS_LOCK
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
-from kvmha.tools.pacemaker import attrd_updater
+from kvmha.tools.pacemaker import node_attributes
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,7 +29,6 @@ if TYPE_CHECKING:
 
 WRITE_LIMIT_S = 60.0
 
-ATTRIBUTE = "kvmha-left-disks"
 
 MOST_MARKS = 300
 
@@ -183,18 +181,13 @@ def _read_file(host: Host, path: str) -> list[LeftDisk]:
 
 def _write_attribute(host: Host, marks: Sequence[LeftDisk]) -> None:
     if marks:
-        packed = base64.b64encode(zlib.compress(_format(marks).encode())).decode()
         with contextlib.suppress(CommandError):
-            attrd_updater.write(host, ATTRIBUTE, packed, timeout=TIMEOUT_S)
+            node_attributes.write(host, LEFT_DISK_MARKS, LEFT_DISK_MARKS.render(LeftDisks(marks=tuple(marks))))
 
 
 def _query_nodes(host: Host) -> list[LeftDisk]:
-    marks = []
-    with contextlib.suppress(CommandError):
-        for packed in (attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}).values():
-            with contextlib.suppress(ValueError, zlib.error):
-                marks += _parse(zlib.decompress(base64.b64decode(packed)).decode())
-    return marks
+    texts = node_attributes.try_of_all_nodes(host, LEFT_DISK_MARKS).values()
+    return [mark for text in texts if (stored := LEFT_DISK_MARKS.load(text, LeftDisks)) for mark in stored.marks]
 
 
 # ----------------------------------------------------------------------- texts

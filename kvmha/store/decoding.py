@@ -52,6 +52,11 @@ def from_plain(record_class: type[R], values: object) -> R:
     return record_class(**fields)
 
 
+def list_of(record_class: type[R]) -> Callable[[Any], tuple[R, ...]]:
+    """Return the decoder of a list of records."""
+    return lambda values: tuple(from_plain(record_class, each) for each in values)
+
+
 @functools.cache
 def _decoders(record_class: type[Record]) -> list[tuple[str, str, Decoder]]:
     """Return each field with its key and decoder. Annotations are parsed: Python 3.9 cannot evaluate ``str | None``."""

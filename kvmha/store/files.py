@@ -81,7 +81,15 @@ SITE_RECORDS = File(
     json_options={"indent": 2},
     ends_line=True,
 )
-SITE_WATCH = File(place=f"{LIB}/site/watch.json", content="what the standby has taken. **Do not delete**", record=TEXT)
+SITE_WATCH = File(
+    place=f"{LIB}/site/watch.json",
+    content="what the standby has taken. **Do not delete**",
+    record="Watch",
+    format=1,
+    omits_empty=True,
+    json_options=COMPACT,
+    ends_line=True,
+)
 SITE_REPLICAS = File(
     place=f"{LIB}/site/replicas/",
     content="definitions and firmware of site replicas. **Do not delete**",

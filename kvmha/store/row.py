@@ -19,6 +19,7 @@ REFUSE: Final = "refuse"
 TEXT: Final = "text"
 
 COMPACT: Final = {"separators": (",", ":")}
+SORTED: Final = {**COMPACT, "sort_keys": True}
 
 
 class Unreadable(UserError, ValueError):
@@ -47,6 +48,10 @@ class Row(Record):
     """Gives the JSON of an earlier kvmha today's form and number."""
     is_secret: bool = False
     unreadable: Literal["empty", "refuse"] = EMPTY
+    remedy: str = ""
+    """What to do about one that is damaged."""
+    omits_empty: bool = False
+    """Whether a record's empty fields are left out: all nodes send each other the whole configuration."""
     json_options: Mapping[str, Any] = {}
     """For ``json.dumps``."""
     zlib_level: int = 0
@@ -56,8 +61,10 @@ class Row(Record):
         """Return the text to store for a record, or for lists and dicts of them."""
         import json
 
-        values = {self.format_key: self.format, **plain(value)} if self.format else plain(value)
-        text = json.dumps(values, **self.json_options)
+        values = plain(value)
+        if self.omits_empty and isinstance(value, Record):
+            values = {name: field for name, field in values.items() if field or name in value._required}
+        text = json.dumps({self.format_key: self.format, **values} if self.format else values, **self.json_options)
         return pack(text, self.zlib_level) if self.zlib_level else text
 
     def parse(self, text: str | bytes, decode: Callable[..., T], *, subject: str = "") -> T:
@@ -83,9 +90,11 @@ class Row(Record):
             return from_plain(decode, values) if is_record else decode(values)  # type: ignore[arg-type, type-var]
         except NewerFormat:
             raise
-        except (ValueError, LookupError, TypeError, AttributeError, RecursionError) as error:
+        except (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError) as error:
             problem = f"lacks {error}" if isinstance(error, KeyError) else error
-            raise Unreadable(about(subject or self.place, f"damaged: {problem}")) from None
+            raise Unreadable(
+                about(subject or self.place, f"damaged: {problem}"), *filter(None, [self.remedy])
+            ) from None
 
     def load(self, text: str | bytes, decode: Callable[..., T], *, subject: str = "") -> T | None:
         """Do as ``parse`` does, but return None for what is unreadable, unless this row refuses that."""

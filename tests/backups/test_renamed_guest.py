@@ -9,7 +9,7 @@ import pytest
 from kvmha.actions.backup_store import catalog, cluster_records, repository
 from kvmha.errors import UserError
 from kvmha.features.backup.renamed_guest import StoredCopies
-from kvmha.policy import backup_records
+from kvmha.store import blocks
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.zoo.animals import FOLDER
 
@@ -62,6 +62,6 @@ def test_the_backups_of_another_cluster_are_not_taken_from_its_guest(guest, monk
     assert copies.find_objections("web1", "shop") == []
     # A cluster with another key, and without the record.
     monkeypatch.setattr(repository, "name_cluster", lambda _host: "other")
-    own_properties.write(guest.node.pacemaker.root, backup_records.BLOCK, {})
+    own_properties.write(guest.node.pacemaker.root, blocks.BACKUPS, {})
     with pytest.raises(UserError, match="this cluster did not make its backup"):
         copies.find_objections("web1", "shop")

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.record import Record
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import pool_disks
 from tests.bench.speed import Aim, median
 from tests.lab.shared_folder import share
 from tests.lab.small_guests import BOOT_SECTOR
@@ -145,7 +145,7 @@ def _remove_guests(lab: Lab) -> None:
     """Remove the guests with the records of their disks, so that each round finds the same cluster."""
     for name in ("new2", "new1"):
         lab.run("n1", "kvmha", "guest", "remove", name, "--confirm", name, timeout=300, ok=(0, 2))
-    if pool_disks.BLOCK in lab.run("n1", *cib.query_argv(), timeout=60).out:
-        block = f'<cluster_property_set id="{pool_disks.BLOCK}"/>'
+    if blocks.DISKS.place in lab.run("n1", *cib.query_argv(), timeout=60).out:
+        block = f'<cluster_property_set id="{blocks.DISKS.place}"/>'
         lab.run("n1", "cibadmin", "--delete", "--xml-text", block, timeout=60)
     lab.run("n1", "find", POOL, "-name", "*.qcow2", "-delete", timeout=60)

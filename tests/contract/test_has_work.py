@@ -14,15 +14,16 @@ from kvmha.actions.pools import stored_samples
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.state import redundancy_reports
 from kvmha.features.apply.apply_plan import EMPTY_CIB
-from kvmha.features.reconcile import drbd_secret, has_work, run, triggers
+from kvmha.features.reconcile import has_work, run, triggers
 from kvmha.features.reconcile.observer import Observer
 from kvmha.host import Host
-from kvmha.policy import backup_records, pool_state, thin_room
+from kvmha.policy import pool_state, thin_room
 from kvmha.policy.guest import NO_ROOM_MARK, SHUTDOWN_MARK
 from kvmha.policy.pool_state import PoolProblem, PoolSample
+from kvmha.store import attributes, blocks
 from kvmha.store.files import PACEMAKER_SENT_ALERTS, POOL_SAMPLES, POWER_ON_NOTES, STANDBY_NOTES, THIN_METADATA
 from kvmha.tools.pacemaker import cib, first_cib, node_clocks
-from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks, shutdown_hold, undo_snapshots, ups_drain
+from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, shutdown_hold, undo_snapshots, ups_drain
 from kvmha.tools.systemd import timer_rest
 from tests.fakes import FakeHost
 
@@ -163,7 +164,7 @@ def test_nothing_starts_in_a_cluster_that_kvmha_has_neither_set_up_nor_a_resourc
     names = [unit.stem.removeprefix("kvmha-") for unit in (checkout / "packaging/systemd").glob("*.service")]
     foreign = CONFIGURATION.replace('"kvmha"', '"heartbeat"')
     node.root = cib.parse_tree(foreign)
-    own_properties.write(node.root, "kvmha-places", {"kvmha-places-web1": "from before adopt --back"})
+    own_properties.write(node.root, blocks.PLACES, {"kvmha-places-web1": "from before adopt --back"})
     assert node.list_started(names) == []
     stored_description.write(node.root, PLAIN)
     assert node.list_started(unordered) == unordered
@@ -183,7 +184,7 @@ def test_an_idle_node_starts_nothing(node):
 
 
 def test_each_section_starts_its_timer(node):
-    own_properties.write(node.root, backup_records.BLOCK, {"kvmha-backup-web1": "{}"})
+    own_properties.write(node.root, blocks.BACKUPS, {"kvmha-backup-web1": "{}"})
     stored_description.write(node.root, PLAIN + BACKUP)
     assert node.list_started() == ["backup"]
     stored_description.write(node.root, PLAIN + "snapshots: {every: 1h}\n")
@@ -213,10 +214,10 @@ def test_a_home_pulls_while_a_guest_is_away(node):
 
 
 def test_a_description_of_an_earlier_version_or_of_the_node_alone_keeps_its_timers(node):
-    own_properties.write(node.root, backup_records.BLOCK, {"kvmha-backup-web1": "{}"})
-    own_properties.write(node.root, stored_description.PROPERTY, {stored_description.PROPERTY: "packed"})
+    own_properties.write(node.root, blocks.BACKUPS, {"kvmha-backup-web1": "{}"})
+    own_properties.write(node.root, blocks.DESCRIPTION, {blocks.DESCRIPTION.place: "packed"})
     assert node.list_started() == ["backup", "site-watch", "snapshot"]
-    own_properties.write(node.root, stored_description.PROPERTY, {})
+    own_properties.write(node.root, blocks.DESCRIPTION, {})
     assert node.list_started() == []
     node.put("/etc/kvmha/cluster.yaml", PLAIN + BACKUP)
     assert node.list_started() == ["backup"]
@@ -309,7 +310,7 @@ def test_a_described_pool_is_measured(node):
 
 
 def test_the_first_disk_has_the_pools_measured(node):
-    own_properties.write(node.root, pool_disks.BLOCK, {"kvmha-disk-a": "{}"})
+    own_properties.write(node.root, blocks.DISKS, {"kvmha-disk-a": "{}"})
     assert node.list_started() == ["pools"]
 
 
@@ -476,7 +477,7 @@ def test_the_watch_wakes_for_what_else_its_steps_read(node):
     for path, text in files.items():
         node.put(path, text)
         assert node.wakes_watch_once(), path
-    for name in (node_clocks.ATTRIBUTE, redundancy_reports.ATTRIBUTE, drbd_secret.ATTRIBUTE):
+    for name in (attributes.CLOCK.place, attributes.REDUNDANCY.place, attributes.DRBD_SECRET.place):
         node.answer(attrd_updater=f'[ "$4" != {name} ] || echo another')
         assert node.wakes_watch_once(), name
         node.answer(attrd_updater="")

@@ -24,8 +24,9 @@ from rich.console import Console
 from kvmha.cli.main import main
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.whatif import simulation
-from kvmha.policy.backup_records import BACKUP, BLOCK, BackupRecord, format_record
+from kvmha.policy.backup_records import BackupRecord, format_record
 from kvmha.policy.protection import BAD, REDUCED, WELL
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.fakes import FakeHost
@@ -337,8 +338,10 @@ def test_the_ages_of_the_backups_are_those_that_the_cluster_keeps(capsys):
     root = cib.parse_tree(host.read("/cib.xml"))
     now = host.wall_clock()
     stored_description.write(root, DESCRIPTION)
-    records = {f"{BACKUP}web{number}": format_record(BackupRecord(at=now - 3610 * number)) for number in (1, 2)}
-    own_properties.write(root, BLOCK, records)
+    records = {
+        f"{blocks.BACKUPS.name}web{number}": format_record(BackupRecord(at=now - 3610 * number)) for number in (1, 2)
+    }
+    own_properties.write(root, blocks.BACKUPS, records)
     host.files["/cib.xml"] = cib.format_tree(root).encode()
     words = ["status", "--cib", "/cib.xml", "--corosync-conf", "/corosync.conf", "--json"]
     main(words, host)
@@ -347,7 +350,9 @@ def test_the_ages_of_the_backups_are_those_that_the_cluster_keeps(capsys):
         WELL,
         "2 guests, oldest backup: web2, 2 hours ago, never verified",
     )
-    own_properties.write(root, BLOCK, {f"{BACKUP}web1": format_record(BackupRecord(at=now - 90_000))})
+    own_properties.write(
+        root, blocks.BACKUPS, {f"{blocks.BACKUPS.name}web1": format_record(BackupRecord(at=now - 90_000))}
+    )
     host.files["/cib.xml"] = cib.format_tree(root).encode()
     main(words, host)
     out = capsys.readouterr().out

@@ -16,6 +16,7 @@ from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.features.metrics import protection_collector, site_collector
 from kvmha.features.metrics.samples import Samples
 from kvmha.policy.site import Pull, Replica, SiteState
+from kvmha.store import blocks
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, site_records
@@ -196,6 +197,6 @@ def test_a_cluster_that_stands_by_has_its_replicas_in_status_page_and_metrics(ho
 
 
 def test_damaged_records_cost_the_status_only_its_site(host, start):
-    files = start(STANDBY, lambda root: own_properties.write(root, site_records.BLOCK, {"kvmha-pull": "{"}))
+    files = start(STANDBY, lambda root: own_properties.write(root, blocks.REPLICAS, {"kvmha-pull": "{"}))
     status = gather_status(host, files)[1]
     assert (point(status, "site").level, point(status, "nodes").level) == ("unknown", "well")

@@ -22,6 +22,7 @@ from kvmha.errors import UserError
 from kvmha.features.metrics import protection_collector
 from kvmha.features.metrics.samples import Samples
 from kvmha.policy import fencing_proof
+from kvmha.store.attributes import FENCE_TRIALS
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import editor, simulated_events
 from tests import pacemaker
@@ -68,7 +69,7 @@ class Cluster:
         now = host.wall_clock()
         for node in NODES:
             trials = [fencing_proof.power_cycle_trial(path, at=now) for path in paths if path.node == node]
-            self.attribute(node, fencing_proof.ATTRIBUTE, fencing_proof.format_trials(trials))
+            self.attribute(node, FENCE_TRIALS.place, fencing_proof.format_trials(trials))
 
     def node(self, name):
         return self.root.find(f"configuration/nodes/node[@uname='{name}']")

@@ -15,6 +15,7 @@ from kvmha.cluster.description import cluster_yaml, render
 from kvmha.cluster.state.cluster import gather_snapshot
 from kvmha.host import Host
 from kvmha.policy import start_files
+from kvmha.store.attributes import START_FILES
 from kvmha.store.files import DECISIONS
 from tests.places import relocate
 
@@ -408,7 +409,7 @@ def test_a_guest_is_not_promised_to_nodes_that_report_a_missing_file(files, tmp_
     for number, report in reports.items():
         first = f'<nvpair id="score-{number}"'
         assert text.count(first) == 1
-        text = text.replace(first, f'<nvpair id="f{number}" name="{start_files.ATTRIBUTE}" value={report}/>{first}')
+        text = text.replace(first, f'<nvpair id="f{number}" name="{START_FILES.place}" value={report}/>{first}')
     (tmp_path / "cib.xml").write_text(text)
     saved = ["--cib", str(tmp_path / "cib.xml"), "--corosync-conf", files[1], "--json"]
     main(["status", *saved], HOST)

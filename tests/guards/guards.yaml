@@ -3366,7 +3366,7 @@ image-copy-digest:
 image-only-deleted-on-order:
   harm: the nodes delete all images when the configuration is new, or an old one
   file: actions/images/catch_up.py
-  text: 'own_properties.read_notes(live.records, catalog.REMOVED, here)'
+  text: 'own_properties.read_notes(live.records, REMOVED_IMAGES, here)'
   instead: 'own_copies.list_sizes(host).keys() - {each.file for each in catalog.read(live.records).values()}'
   tests:
     - sim/test_devices_beside_verbs.py::test_copies_outlive_a_configuration_that_has_lost_their_records

@@ -18,9 +18,9 @@ backup: {{{{{settings}}}}}
 
 STORE = """\
 import sys
+from kvmha.store import blocks
 from kvmha.cluster.description import stored_description
 from kvmha.host import Host
-from kvmha.policy.backup_records import BLOCK
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 text = sys.stdin.read()
@@ -28,8 +28,8 @@ def edit(root):
     if text:
         stored_description.write(root, text.format(cluster=sys.argv[1]))
     else:
-        own_properties.write(root, stored_description.PROPERTY, {})
-        own_properties.write(root, BLOCK, {})
+        own_properties.write(root, blocks.DESCRIPTION, {})
+        own_properties.write(root, blocks.BACKUPS, {})
 cib.apply_edit(Host(), edit)
 """
 

@@ -15,7 +15,7 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab.lab import Lab
 from kvmha.lab.plan import make_plan
-from kvmha.policy import disk_places
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib, crm_mon
 from tests.lab import invariants, lab_state, stories
 from tests.lab.guest_migration import census, unmanaged
@@ -282,9 +282,9 @@ def compare_and_put_back(request, lab, first):
         cluster.bring_nodes_back()
     cluster.clear_moves()
     state = lab_state.read_state(lab)
-    if f'id="{disk_places.BLOCK}"' in state.configuration:
+    if f'id="{blocks.PLACES.place}"' in state.configuration:
         # The next test has other disks at the same paths.
-        block = f'<cluster_property_set id="{disk_places.BLOCK}"/>'
+        block = f'<cluster_property_set id="{blocks.PLACES.place}"/>'
         cluster.run(cluster.nodes[0], "cibadmin", "--delete", "--xml-text", block)
     left = lab_state.find_differences(first, state)
     if not left:

@@ -9,8 +9,8 @@ import os
 import subprocess
 
 from kvmha.lab.plan import make_plan
-from kvmha.policy.site_switch import WATCH
-from kvmha.tools.pacemaker import absences
+from kvmha.store import blocks
+from kvmha.store.files import SITE_WATCH
 from tests.lab import small_guests
 from tests.lab.cluster_backups import KEY, STORE, closed_window
 from tests.lab.fresh_cluster import newest
@@ -50,7 +50,7 @@ printf '#!/bin/sh\\necho $KVMHA_GUEST $KVMHA_REASON $KVMHA_FROM $KVMHA_SITE >>{H
 chmod +x {HOOK}
 """
 CLEAN = f"""\
-rm -rf {KEY} {HOOK} {HOOK_LOG} {COPY} {REPLICAS} /etc/kvmha/site.yaml {os.path.dirname(WATCH)}
+rm -rf {KEY} {HOOK} {HOOK_LOG} {COPY} {REPLICAS} /etc/kvmha/site.yaml {os.path.dirname(SITE_WATCH.path)}
 umount --lazy {SHARED} && rmdir {SHARED}
 """
 
@@ -155,7 +155,7 @@ def two_sites(cluster, line, folder):
         image = folder / f"{GUEST}.img"
         image.write_bytes((RECORDER.ljust(SECTOR - 2, b"\0") + b"\x55\xaa").ljust(8 << 20, b"\0"))
         (folder / "guest.xml").write_text(small_guests.definition(GUEST, f"{SHARED}/{image.name}"))
-        block = f'<cluster_property_set id="{absences.BLOCK}"/>'
+        block = f'<cluster_property_set id="{blocks.ABSENCES.place}"/>'
         stack.callback(cluster.run, "n1", "cibadmin", "--delete", "--xml-text", block, ok=None)
         stack.callback(
             cluster.run, "n1", "kvmha", "guest", "remove", GUEST, "--force", "--confirm", GUEST, ok=None, timeout=200

@@ -7,6 +7,7 @@ import itertools
 
 import pytest
 
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 from tests.lab.shared_folder import gluster_folder, share
@@ -33,7 +34,7 @@ class Dying(Host):
 sys.exit(main(sys.argv[2:], Dying()))
 """
 
-FORGET_DISKS = ("cibadmin", "--delete", "--xml-text", f'<cluster_property_set id="{pool_disks.BLOCK}"/>')
+FORGET_DISKS = ("cibadmin", "--delete", "--xml-text", f'<cluster_property_set id="{blocks.DISKS.place}"/>')
 
 
 @pytest.fixture
@@ -86,6 +87,6 @@ def kill_at_each_step(cluster, command, name="new1"):
         yield
         remove_guests(cluster, name)
         for disk in (disk for disk in read_disks(cluster) if disk.guest == name):
-            pair = f'<nvpair name="{pool_disks.PREFIX}{disk.name}"/>'
+            pair = f'<nvpair name="{blocks.DISKS.name}{disk.name}"/>'
             cluster.run("n1", "cibadmin", "--delete", "--xml-text", pair)
             cluster.run("n1", "rm", disk.source)

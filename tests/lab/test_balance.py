@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from kvmha.features.migration.balance import PROPERTY
+from kvmha.store import blocks
 from kvmha.store.files import DRILL_LOCK
 from tests.lab.guest_migration import hear
 
@@ -26,7 +26,7 @@ sys.exit(main(sys.argv[1:]))
 @pytest.fixture
 def cluster(cluster):
     yield cluster
-    block = f'<cluster_property_set id="{PROPERTY}"/>'
+    block = f'<cluster_property_set id="{blocks.BALANCE.place}"/>'
     cluster.run("n1", "cibadmin", "--delete", "--xml-text", block, ok=None)
 
 

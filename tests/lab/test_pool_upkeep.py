@@ -12,6 +12,7 @@ import time
 import pytest
 
 from kvmha.policy.pools import DELETING, KEPT_S
+from kvmha.store import blocks
 from kvmha.store.files import POOL_SAMPLES
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
@@ -37,7 +38,7 @@ for guest, changes in json.loads(sys.argv[1]).items():
 """
 
 
-FORGET_DISKS = ("cibadmin", "--delete", "--xml-text", f'<cluster_property_set id="{pool_disks.BLOCK}"/>')
+FORGET_DISKS = ("cibadmin", "--delete", "--xml-text", f'<cluster_property_set id="{blocks.DISKS.place}"/>')
 
 
 @pytest.fixture

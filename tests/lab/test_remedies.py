@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from kvmha.policy import fencing_proof
+from kvmha.store.attributes import LAST_FENCING
 from tests.lab import small_guests
 from tests.lab.new_guests import QUICK, kvmha, remove_guests
 from tests.lab.test_guest_commands import pids
@@ -132,7 +132,7 @@ def test_a_cold_start_with_a_dead_node_and_what_counts_as_a_proof_of_fencing(clu
     cluster.run("n1", "pcs", "stonith", "fence", "n2", timeout=240)
     cluster.restore()
     cluster.run("n1", "kvmha", "fence", "prove", "--here", timeout=240)
-    assert fencing_proof.FENCED_ATTRIBUTE in cluster.run("n1", "cibadmin", "--query", "--scope=nodes").out
+    assert LAST_FENCING.place in cluster.run("n1", "cibadmin", "--query", "--scope=nodes").out
     # Its controller has no mains either.
     cluster.run("n1", "pcs", "stonith", "update", "fence-n3", "ip=10.77.9.99", timeout=120)
     try:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy import service_check
+from kvmha.store import blocks
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, invariants
 from tests.sim.guest_stories import read_cib
@@ -14,7 +14,7 @@ CHECKS = "service.interval=10 options.boot_timeout=10"
 
 
 def read_answered(world):
-    return dict(own_properties.read(read_cib(world), service_check.ANSWERED_BLOCK))
+    return dict(own_properties.read(read_cib(world), blocks.ANSWERED))
 
 
 @clusters.stored

@@ -9,9 +9,10 @@ import pytest
 
 from kvmha import decision_journal
 from kvmha.features.apply import apply_plan
+from kvmha.store import blocks
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import pcs
-from kvmha.tools.pacemaker.cib import applied_digests, own_properties
+from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, faults, invariants
 from tests.sim.clusters import SHARED
 from tests.sim.described import (
@@ -260,7 +261,7 @@ def test_a_start_needs_no_leave_and_what_does_not_run_in_the_end_is_said():
 def test_a_cluster_that_was_set_up_without_apply_is_told_why_its_values_are_kept():
     world = applied()
     # As pcs.sh leaves it.
-    edit_cib(world, lambda root: own_properties.write(root, applied_digests.PROPERTY, {}))
+    edit_cib(world, lambda root: own_properties.write(root, blocks.APPLIED, {}))
     describe(world, "guests:", "properties: {load-threshold: 900%}\nguests:")
     out = world.kvmha("n1", APPLY, rc=0).out
     assert "changed by hand, kept: " in out

@@ -8,7 +8,6 @@ import signal
 
 import pytest
 
-from kvmha.actions.command_frame import claims
 from kvmha.store.files import OWN_CLAIMS, TASKS
 from tests import replies
 from tests.conftest import CHECKOUT
@@ -101,7 +100,7 @@ def test_each_command_leaves_another_mark_on_all_nodes():
     world = stopped_guest()
     marks = set()
     for _ in range(3):
-        marks.add(world.run("n2", "attrd_updater", "--query", "--all", "--name", claims.ATTRIBUTE).out)
+        marks.add(world.run("n2", "attrd_updater", "--query", "--all", "--name", "kvmha-claims").out)
         world.kvmha("n1", "disk grow web1 vda 1M", rc=2)
     assert len(marks) == 3
 

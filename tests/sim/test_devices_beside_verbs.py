@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.actions.images import catalog
+from kvmha.store import blocks
 from kvmha.tools.domain import boot_order, interfaces
 from kvmha.tools.libvirt import hook
 from kvmha.tools.network import bridges
@@ -25,7 +25,7 @@ from tests.sim.verbs.images import CONTENT, NAME, has_images, list_copies, watch
 
 def test_copies_outlive_a_configuration_that_has_lost_their_records():
     world = with_image()
-    pair.edit_cib(world, lambda root: own_properties.write(root, catalog.BLOCK, {}))
+    pair.edit_cib(world, lambda root: own_properties.write(root, blocks.IMAGES, {}))
     watch(world)
     world.kvmha("n1", "at-node image-catch-up {}", rc=0)
     assert list(list_copies(world).values()) == [[CONTENT]] * 3

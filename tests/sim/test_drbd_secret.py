@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.cluster.state.secret_files import CLUSTER_KEY
-from kvmha.features.reconcile import drbd_secret
 from kvmha.policy.replica import dual_primary_mark
+from kvmha.store.attributes import DRBD_SECRET
 from kvmha.tools.drbd import shared_secret
 from kvmha.tools.drbd.shared_secret import PATH
 from tests.sim import clusters, invariants, pair
@@ -39,7 +39,7 @@ def remove_secret(world, node):
     files.put(PATH, "".join(line for line in lines if shared_secret.MARK not in line), 0o644)
     for replica in world.nodes[node].part(Drbd).replicas.values():
         replica.net = {**replica.net, "cram-hmac-alg": "", "shared-secret": ""}
-    world.run(node, "attrd_updater", "--private", "--name", drbd_secret.ATTRIBUTE, "--delete")
+    world.run(node, "attrd_updater", "--private", "--name", DRBD_SECRET.place, "--delete")
 
 
 @clusters.stored

@@ -8,7 +8,7 @@ import signal
 
 import pytest
 
-from kvmha.policy import level_tests
+from kvmha.store.attributes import LEVEL_TESTS
 from tests.sim import clusters, faults, invariants, mains
 from tests.sim.guests import END
 from tests.sim.test_host_files import with_sbd
@@ -133,7 +133,7 @@ def test_a_test_that_is_cut_short_proves_nothing_and_leaves_no_outlet_off(ending
 def test_an_earlier_version_finds_the_power_cycle_and_its_own_counts_for_that_level():
     world = with_strip()
     world.kvmha("n1", CYCLE, rc=0)
-    assert world.run("n1", "crm_attribute", "--node", "n2", "--name", level_tests.ATTRIBUTE, "--delete").rc == 0
+    assert world.run("n1", "crm_attribute", "--node", "n2", "--name", LEVEL_TESTS.place, "--delete").rc == 0
     answer = json.loads(world.kvmha("n1", "fence prove --node n2 --json", rc=0).out)
     assert [(path["device"], path["node"]) for path in answer["paths"] if path["cycled_at"]] == [("fence-n2", "n1")]
     assert [level["state"] for level in answer["levels"]] == ["proven", "untested"]

@@ -8,6 +8,7 @@ import pytest
 
 from kvmha.features.backup import renamed_guest
 from kvmha.host import CommandError
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import (
     guest_definitions,
@@ -83,7 +84,9 @@ def test_set_parses_the_cib_at_most_five_times(monkeypatch):
     parse = cib.parse_tree
     parsed = []
     # An earlier command of this process must not have parsed it already.
-    edit_cib(world, lambda root: own_properties.write(root, "unseen", {"unseen": "yet"}))
+    edit_cib(
+        world, lambda root: own_properties.write(root, blocks.Block(place="unseen", content=""), {"unseen": "yet"})
+    )
     world.settle()
     world.watchers, command = [], world.start("n1", "kvmha", "guest", "set", "new1", "memory=2048")
     monkeypatch.setattr(cib, "parse_tree", lambda *words: parsed.append(world.process) or parse(*words))
@@ -171,8 +174,8 @@ def test_all_that_the_cluster_has_of_a_guest_follows_its_new_name_in_one_transac
     assert "new1: boots" not in world.story()
 
     def add_records(root):
-        own_properties.write(root, "kvmha-backups", {"kvmha-backup-new1": "b", "kvmha-proof-new1": "p"})
-        own_properties.write(root, "kvmha-firmware", {"kvmha-firmware-new1": "f", "kvmha-firmware-shop": "old"})
+        own_properties.write(root, blocks.BACKUPS, {"kvmha-backup-new1": "b", "kvmha-proof-new1": "p"})
+        own_properties.write(root, blocks.FIRMWARE, {"kvmha-firmware-new1": "f", "kvmha-firmware-shop": "old"})
 
     edit_cib(world, add_records)
     version = int(find_root(world).get("epoch"))
@@ -180,8 +183,8 @@ def test_all_that_the_cluster_has_of_a_guest_follows_its_new_name_in_one_transac
     live = read_cib(world)
     kept = read_stored(world)["shop"]
     assert int(find_root(world).get("epoch")) == version + 1
-    assert own_properties.read(live, "kvmha-backups") == {"kvmha-backup-shop": "b", "kvmha-proof-shop": "p"}
-    assert own_properties.read(live, "kvmha-firmware") == {"kvmha-firmware-shop": "f"}
+    assert own_properties.read(live, blocks.BACKUPS) == {"kvmha-backup-shop": "b", "kvmha-proof-shop": "p"}
+    assert own_properties.read(live, blocks.FIRMWARE) == {"kvmha-firmware-shop": "f"}
     assert (live.resource("new1"), live.resource("shop").params["domain"]) == (None, "shop")
     assert "shop-prefers-n2" in [location.id for location in live.locations]
     assert ("new1" in read_stored(world), kept.passwords, kept.revision) == (False, {"vnc": "secret1"}, 2)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.policy.pools import KEPT_S
+from kvmha.store import blocks
 from kvmha.store.files import DEFINITION_COPY
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions, own_properties, pool_disks
@@ -39,7 +40,7 @@ def prune(world):
 
 def forget_deleted_numbers(world):
     """Make the cluster one in which an older kvmha has deleted the disks."""
-    pair.edit_cib(world, lambda root: own_properties.write(root, pool_disks.DELETED_MINOR, {}))
+    pair.edit_cib(world, lambda root: own_properties.write(root, blocks.DELETED_MINOR, {}))
 
 
 @clusters.stored

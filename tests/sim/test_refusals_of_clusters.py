@@ -60,9 +60,7 @@ def test_a_cluster_in_maintenance_is_not_balanced():
     assert_refused(world, "balance", "not balanced: the cluster is in maintenance")
 
 
-@pytest.mark.parametrize(
-    ("value", "message"), [("{'format': 99}", "written by a newer kvmha"), ("{", "cannot be parsed")]
-)
+@pytest.mark.parametrize(("value", "message"), [("{'format': 99}", "written by a newer kvmha"), ("{", "damaged")])
 def test_claims_that_cannot_be_read_are_not_taken_for_none(value, message):
     world = clusters.three_nodes()
     publish_claims(world, value)
@@ -72,7 +70,7 @@ def test_claims_that_cannot_be_read_are_not_taken_for_none(value, message):
 
 def publish_claims(world, value):
     def play(process):
-        claims.attrd_updater.write(process.node.host, claims.ATTRIBUTE, value, timeout=10)
+        claims.attrd_updater.write(process.node.host, "kvmha-claims", value, timeout=10)
 
     assert world.finish(world.nodes["n2"].spawn(["kvmha"], play=play)).rc == 0
 

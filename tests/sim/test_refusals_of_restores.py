@@ -7,7 +7,7 @@ import pytest
 from kvmha.actions.backup_store import stored_pieces
 from kvmha.actions.backup_store.catalog import NOT_WHOLE, UNCONFIRMED
 from kvmha.features.restore import restore_folder
-from kvmha.policy import backup_records
+from kvmha.store import blocks
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, invariants
 from tests.sim.guest_stories import edit_cib, virsh
@@ -62,7 +62,7 @@ def test_a_guest_that_the_cluster_has_is_not_said_to_be_restored():
 
 def test_a_restore_of_all_does_not_take_a_guest_that_was_added_by_hand_for_restored():
     world = run(removed_with_backup(), "guest add /root/web1.xml")
-    edit_cib(world, lambda root: own_properties.write(root, backup_records.BLOCK, {}))
+    edit_cib(world, lambda root: own_properties.write(root, blocks.BACKUPS, {}))
     assert_refused(world, "backup restore --all pool=one --dry-run", "it was not restored from this backup", rc=1)
 
 

@@ -20,6 +20,7 @@ from kvmha.host import CommandError
 from kvmha.policy.pools import DELETING
 from kvmha.policy.site import RETURNING, TAKING, name_taken
 from kvmha.policy.site_messages import GUESTS, RESUME, WRITE
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, own_properties, pool_disks, site_records
 from tests.sim import clusters, invariants, sites
@@ -215,8 +216,8 @@ def test_no_guest_is_stopped_for_a_standby_that_could_not_start_it():
 
 def test_a_guest_is_not_added_from_a_backup_while_the_records_of_the_site_cannot_be_read():
     def damage(root):
-        records.update(own_properties.read(cib.read_records(root), site_records.BLOCK))
-        own_properties.write(root, site_records.BLOCK, dict.fromkeys(records, "{"))
+        records.update(own_properties.read(cib.read_records(root), blocks.REPLICAS))
+        own_properties.write(root, blocks.REPLICAS, dict.fromkeys(records, "{"))
 
     records = {}
     world = replicated()
@@ -228,7 +229,7 @@ def test_a_guest_is_not_added_from_a_backup_while_the_records_of_the_site_cannot
         "cannot tell whether it runs at another site",
         node="b1",
     )
-    edit_standby(world, lambda root: own_properties.write(root, site_records.BLOCK, records))
+    edit_standby(world, lambda root: own_properties.write(root, blocks.REPLICAS, records))
 
 
 def test_a_pull_makes_no_second_repository_where_that_of_the_standbys_own_guests_is_not_mounted():

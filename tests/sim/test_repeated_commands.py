@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.actions.guest_config.pool_guest import PoolGuest
+from kvmha.store import blocks
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, pair
 from tests.sim.described import unchanged
@@ -135,7 +136,7 @@ def test_a_guest_that_was_added_from_one_backup_is_not_taken_for_that_of_another
 def test_an_unfinished_renaming_of_an_earlier_guest_is_not_taken_for_this_one(new, code, name):
     world = stopped_db1()
     note = {f"kvmha-renames-{new}": "db1 1.0"}
-    pair.edit_cib(world, lambda root: own_properties.write(root, "kvmha-renames", note))
+    pair.edit_cib(world, lambda root: own_properties.write(root, blocks.RENAMES, note))
     world.kvmha("n1", f"guest rename db1 {new}", rc=code)
     assert find_defined(world, name)
 

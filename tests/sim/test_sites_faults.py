@@ -13,6 +13,7 @@ import random
 import pytest
 
 from kvmha.policy.site_switch import GIVEN_UP
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import absences, cib
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, faults, invariants, sites
@@ -51,7 +52,7 @@ def describe_records(world):
     replica = sites.read_replicas(world)[GUEST]
     parts = []
     for partition in invariants.find_partitions(world):
-        values = own_properties.read(cib.parse(partition.cib.text_on_disk), absences.BLOCK)
+        values = own_properties.read(cib.parse(partition.cib.text_on_disk), blocks.ABSENCES)
         absence = absences.parse_absence(values, replica.uuid)
         parts += [absence.is_away, bool(absence.at), bool(absence.next_at), absence.is_kept]
         parts.append([guest.is_kept_stopped for guest in invariants.defined_guests(partition)])

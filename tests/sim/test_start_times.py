@@ -7,6 +7,7 @@ import json
 import pytest
 
 from kvmha.cluster.state import start_times
+from kvmha.store.attributes import TIMED_STARTS
 from kvmha.store.files import START_TIMES
 from tests.sim import pace, pair
 from tests.sim.guests import STOP
@@ -63,5 +64,5 @@ def test_a_damaged_file_loses_only_its_damaged_words(world):
 
 
 def query(world):
-    said = world.run("n2", "attrd_updater", "--query", "--all", "--name", start_times.ATTRIBUTE).out
+    said = world.run("n2", "attrd_updater", "--query", "--all", "--name", TIMED_STARTS.place).out
     return start_times._parse(said.partition('host="n1" value="')[2].partition('"')[0], "n1")

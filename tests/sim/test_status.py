@@ -7,6 +7,7 @@ import json
 import pytest
 
 from kvmha.policy import fencing_proof
+from kvmha.store.attributes import FENCE_TRIALS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import move_constraint, shutdown_hold
 from tests.sim import clusters, invariants, pair
@@ -406,7 +407,7 @@ def with_slow_controller(world, stonith_timeout):
     )
     value = fencing_proof.format_trials([trial])
     for node in ("n1", "n3"):
-        run(world, "n1", "crm_attribute", "--node", node, "--name", fencing_proof.ATTRIBUTE, "--update", value)
+        run(world, "n1", "crm_attribute", "--node", node, "--name", FENCE_TRIALS.place, "--update", value)
     run(world, "n1", "crm_attribute", "--type", "crm_config", "--name", "stonith-timeout", "--update", stonith_timeout)
 
 

@@ -27,6 +27,7 @@ from kvmha.firmware import copies
 from kvmha.policy import firmware_copies
 from kvmha.record import plain
 from kvmha.storage import definition_copies, left_disks
+from kvmha.store import blocks
 from kvmha.store.files import DEFINITION_COPY, LAST_EQUAL, LEFT_DISKS, OWN_CIB, SHARED_CIB
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, guest_order, own_properties
@@ -160,8 +161,8 @@ def test_the_standby_takes_a_guest_from_its_replica(name):
 def test_firmware_is_read(name):
     """UEFI is not played, so this calls what the agent calls."""
     world = boot(name)
-    (text,) = own_properties.read(read_cib(world), firmware_copies.BLOCK).values()
-    stored = firmware_copies.parse_record(text)
+    (text,) = own_properties.read(read_cib(world), blocks.FIRMWARE).values()
+    stored = blocks.FIRMWARE.parse(text, firmware_copies.FirmwareRecord)
     assert (stored.uuid, stored.generation, stored.copies) == (record.make_uuid("db1"), 7, {"n1": 7, "n2": 7})
     assert copies.LocalCopies(world.nodes["n1"].host, stored.uuid).newest() == (7, record.FIRMWARE)
 
@@ -171,7 +172,7 @@ def test_firmware_is_read(name):
 def test_a_claim_is_read(name):
     """It is gone after a boot, but an upgraded node gets it from another one."""
     text = read(name)["claims"].decode()
-    assert list_lost(json.loads(text)["claims"], plain(claims._parse(text))) == []
+    assert list_lost(json.loads(text)["claims"], plain(claims.CLAIMS.parse(text, claims.NodeClaims).claims)) == []
 
 
 @pytest.mark.quick

@@ -8,8 +8,8 @@ import re
 import pytest
 
 from kvmha.policy.disk_snapshots import UNDO_KEPT_S
+from kvmha.store import blocks
 from kvmha.tools.domain.moved_definition import read_genid
-from kvmha.tools.pacemaker.cib import undo_snapshots
 from tests.sim import clusters, faults, invariants
 from tests.sim.guest_stories import edit_cib
 from tests.sim.guests import DROP, END, REWIND, STOP
@@ -155,7 +155,7 @@ def test_the_kept_state_leaves_the_images_after_its_time_also_under_a_new_name()
     world.skip_time(7200)
     wait_for_timer(world)
     (partition,) = invariants.find_partitions(world)
-    assert (list_kinds(world, "db2"), undo_snapshots.BLOCK in partition.cib.text) == (["manual"], False)
+    assert (list_kinds(world, "db2"), blocks.UNDO_SNAPSHOTS.place in partition.cib.text) == (["manual"], False)
 
 
 def test_on_drbd_the_undo_works_and_the_kept_state_leaves_both_pools():

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, pool_disks
 from tests.sim import clusters, faults, invariants, pair, remedies
@@ -48,7 +49,7 @@ LINES = {
          {*LINES} - {"move", "remove", "clone", "rename"}),
         (mark_disk(work="remove"), "", {*LINES}),
         (mark_disk(work="create", source="/srv/shared/one/old", name="old"), "", {"rename", "grow"}),
-        (lambda root: own_properties.write(root, "kvmha-renames", {"kvmha-renames-db1": "db0 1.0"}),
+        (lambda root: own_properties.write(root, blocks.RENAMES, {"kvmha-renames-db1": "db0 1.0"}),
          "kvmha guest rename db0 db1", {*LINES} - {"rename"}),
     ],
     ids=["restore", "removal", "login", "away", "grow", "undone removal", "an earlier guest's", "rename"],

@@ -11,6 +11,7 @@ from kvmha.features.backup import maintenance
 from kvmha.features.site import pull
 from kvmha.policy import site_records
 from kvmha.policy.site import TAKEN, age_s
+from kvmha.store import blocks
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.site.two_sites import DAY, MIB
 
@@ -146,7 +147,7 @@ def test_a_cluster_maintains_a_repository_that_has_only_pulled_backups(sites):
     # As after an update that was taken back.
     state = state.replace(replicas={"web1": sites.replica().replace(backup=real[1])})
     sites.new_cluster("copy", KEEP)
-    own_properties.write(sites.node.pacemaker.root, "kvmha-site", site_records.format_state(state))
+    own_properties.write(sites.node.pacemaker.root, blocks.REPLICAS, site_records.format_state(state))
     assert maintenance.maintain_repositories(sites.node) == ()
     kept = [copy.id for copy in sites.copies()]
     assert (kept[:4], len(kept)) == ([*real[:2], *real[3:]], 7)

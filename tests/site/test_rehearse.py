@@ -19,6 +19,7 @@ from kvmha.features.site import rehearsal
 from kvmha.features.site.pull_disks import DiskUpdate
 from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED
 from kvmha.policy.site import TAKEN
+from kvmha.store import blocks
 from kvmha.store.files import REHEARSAL_LOCKS, SITE_YAML
 from kvmha.tools.linux import capacity
 from kvmha.tools.pacemaker.cib import own_properties
@@ -161,7 +162,7 @@ def test_a_cluster_rehearses_the_replicas_of_its_pool(node, sites, monkeypatch):
     sections = site.partition("\n")[2].replace(f"folder: {FOLDER}/replicas", "pool: nas")
     nodes = DESCRIPTION.partition("backup:")[0].replace("demo", "lyon")
     stored_description.write(node.pacemaker.root, nodes + POOLS + sections)
-    own_properties.write(node.pacemaker.root, "by-corosync", {"cluster-name": "lyon"})
+    own_properties.write(node.pacemaker.root, blocks.Block(place="by-corosync", content=""), {"cluster-name": "lyon"})
     sites.pull()
     before = describe_files(sites, "nas")
     assert "web1: booted from its site replica" in sites.kvmha("site rehearse")

@@ -35,6 +35,7 @@ FEATURES = {
 }
 # The part of the store that needs no foreign program, so that tools and decisions can use it.
 STORE_CORE = ("kvmha.store.decoding", "kvmha.store.row", "kvmha.store.file_row", "kvmha.store.files")
+STORE_CORE += ("kvmha.store.attributes", "kvmha.store.blocks")
 FLOORS = (
     {"record", "dates", "module_finder", "running_command", "system_log"},
     {"remedy"},

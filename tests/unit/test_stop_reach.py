@@ -61,9 +61,9 @@ PARTS = {
     "what is saved, and a guest that waits for others": (
         250,
         {
-            "kvmha.policy.start_order",
             "kvmha.resources.virtual_domain.saved_state",
             "kvmha.resources.virtual_domain.start_wait",
+            "kvmha.store.attributes",
             "kvmha.tools.pacemaker.attrd_updater",
             "kvmha.tools.pacemaker.csync2",
         },
@@ -86,12 +86,15 @@ PARTS = {
             "kvmha.resources.virtual_domain.definition",
             "kvmha.resources.virtual_domain.running_disks",
             "kvmha.storage.definition_copies",
+            "kvmha.store.blocks",
             "kvmha.store.decoding",
             "kvmha.tools.domain",
             "kvmha.tools.domain.disks",
             "kvmha.tools.domain.editor",
             "kvmha.tools.domain.graphics_passwords",
+            "kvmha.tools.pacemaker.block_query",
             "kvmha.tools.pacemaker.guest_definitions",
+            "kvmha.tools.pacemaker.node_attributes",
         },
     ),
     "the trace": (

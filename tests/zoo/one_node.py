@@ -18,6 +18,7 @@ from kvmha.cli.main import main
 from kvmha.cluster.description import cluster_yaml, render, stored_description
 from kvmha.host import Completed, Host
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.store import blocks
 from kvmha.tools.linux import mountinfo
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import editor, own_properties
@@ -78,7 +79,7 @@ class Pacemaker:
     def __init__(self):
         self.root = cib.parse_tree(render.render_cib(cluster_yaml.parse(DESCRIPTION, "cluster.yaml")))
         stored_description.write(self.root, DESCRIPTION)
-        own_properties.write(self.root, "by-corosync", {"cluster-name": "demo"})
+        own_properties.write(self.root, blocks.Block(place="by-corosync", content=""), {"cluster-name": "demo"})
         self.running = {}
         """The parameters with which each guest was started."""
         self.on_patch = lambda: None

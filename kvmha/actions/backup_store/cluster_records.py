@@ -14,8 +14,9 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy import backup_records
 from kvmha.policy.backup_plan import ClusterBackups
-from kvmha.policy.backup_records import BACKUP, BLOCK, PROOF, UPKEEP, BackupRecord, ProofRecord, UpkeepRecord
+from kvmha.policy.backup_records import BackupRecord, ProofRecord, UpkeepRecord
 from kvmha.remedy import advise, with_remedy
+from kvmha.store.blocks import BACKUPS, PROOFS, UPKEEP
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, own_properties, stopped_backups
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
@@ -97,7 +98,7 @@ def record_change(host: Host, guest: str) -> None:
 
 def record_proof(host: Host, guest: str, proof: ProofRecord) -> None:
     """Have the cluster keep what came of starting a guest from its backup. Raises CommandError."""
-    _edit(host, lambda values: {**values, PROOF + guest: backup_records.format_record(proof)})
+    _edit(host, lambda values: {**values, PROOFS.name_of(guest): backup_records.format_record(proof)})
 
 
 def record_maintenance(host: Host, **fields: FieldOf[UpkeepRecord]) -> None:
@@ -147,7 +148,7 @@ def release_task(host: Host, what: str) -> None:
 
 
 def _with_maintenance(values: dict[str, str], **fields: FieldOf[UpkeepRecord]) -> dict[str, str]:
-    return {**values, UPKEEP: backup_records.format_record(backup_records.parse_upkeep(values).replace(**fields))}
+    return {**values, UPKEEP.name: backup_records.format_record(backup_records.parse_upkeep(values).replace(**fields))}
 
 
 def _write(host: Host, guest: str, change: Callable[[BackupRecord], BackupRecord]) -> None:
@@ -156,7 +157,7 @@ def _write(host: Host, guest: str, change: Callable[[BackupRecord], BackupRecord
         record = change(before)
         if record.at and not backup_records.parse_upkeep(values).first_at:
             values = _with_maintenance(values, first_at=host.wall_clock())
-        return {**values, BACKUP + guest: backup_records.format_record(record)}
+        return {**values, BACKUPS.name_of(guest): backup_records.format_record(record)}
 
     _edit(host, edit)
 
@@ -165,13 +166,9 @@ def _edit(host: Host, change: Callable[[dict[str, str]], dict[str, str]]) -> Non
     """Change the records; those of guests that are no longer there go."""
 
     def edit(root: Element) -> None:
-        live = cib.read_records(root)
-        guests = {resource.id for resource in live.primitives()}
-        values = change(dict(own_properties.read(live, BLOCK)))
-        guests.add(UPKEEP)
-        kept = {
-            name: value for name, value in values.items() if name.removeprefix(BACKUP).removeprefix(PROOF) in guests
-        }
-        own_properties.write(root, BLOCK, kept)
+        guests = [resource.id for resource in cib.read_records(root).primitives()]
+        kept = {UPKEEP.name, *map(BACKUPS.name_of, guests), *map(PROOFS.name_of, guests)}
+        values = change(dict(own_properties.read(root, BACKUPS)))
+        own_properties.write(root, BACKUPS, {name: text for name, text in values.items() if name in kept})
 
     LiveCluster(host).edit(edit, timeout=CLUSTER_TIMEOUT_S)

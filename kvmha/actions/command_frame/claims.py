@@ -20,11 +20,10 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy.claims import STOP, Claim, describe, is_rival, makes_way
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.attributes import CLAIMS
 from kvmha.store.files import OWN_CLAIMS
 from kvmha.store.row import Unreadable
-from kvmha.tools.pacemaker import attrd_updater
-
-ATTRIBUTE = "kvmha-claims"
+from kvmha.tools.pacemaker import attrd_updater, node_attributes
 
 TIMEOUT_S = 30.0
 POLL_S = 0.05
@@ -64,7 +63,7 @@ def query(access: NodeAccess) -> list[Claim]:
 def query_mark(host: Host) -> str:
     """Return a text that changes when a command takes or ends a claim, however short; empty if that is not known."""
     with contextlib.suppress(CommandError):
-        return str(sorted((attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}).items()))
+        return str([*node_attributes.of_all_nodes(host, CLAIMS, timeout=TIMEOUT_S).items()])
     return ""
 
 
@@ -202,7 +201,7 @@ def _store(host: Host, edit: Callable[[list[Claim]], list[Claim]], *, is_cluster
         if is_cluster:
             # Without the signs that versions of Pacemaker escape in different ways.
             value = re.sub(r"[&<>']|\\\\", lambda sign: f"\\u{ord(sign[0][0]):04x}", text).replace('"', "'")
-            attrd_updater.write(host, ATTRIBUTE, value if claims or ended else "", timeout=TIMEOUT_S)
+            node_attributes.write(host, CLAIMS, value if claims or ended else "", timeout=TIMEOUT_S)
         if not claims:
             # Last: while it is there, the timer publishes.
             OWN_CLAIMS.remove(host)
@@ -212,12 +211,9 @@ def _store(host: Host, edit: Callable[[list[Claim]], list[Claim]], *, is_cluster
 
 def _query_published(host: Host) -> list[Claim] | None:
     """Return the claims that the cluster has; None if none runs here."""
-    values = attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S)
-    return None if values is None else [claim for text in values.values() for claim in _parse(text.replace("'", '"'))]
-
-
-def _parse(text: str) -> tuple[Claim, ...]:
+    texts = attrd_updater.query_all(host, CLAIMS.place, timeout=TIMEOUT_S)
     try:
-        return OWN_CLAIMS.parse(text, NodeClaims).claims
+        stored = [CLAIMS.parse(text.replace("'", '"'), NodeClaims) for text in (texts or {}).values()]
     except Unreadable as error:
-        raise CommandError((f"{ATTRIBUTE}:",), error.problem) from None
+        raise CommandError((f"{CLAIMS.place}:",), error.problem) from None
+    return None if texts is None else [claim for each in stored for claim in each.claims]

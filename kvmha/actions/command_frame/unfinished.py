@@ -36,6 +36,7 @@ from kvmha.policy.unfinished_work import (
     is_refused,
 )
 from kvmha.remedy import advise
+from kvmha.store.blocks import ABSENCES, RENAMES
 from kvmha.store.files import GUEST_FILES
 from kvmha.tools.pacemaker import absences
 from kvmha.tools.pacemaker.cib import (
@@ -47,9 +48,6 @@ from kvmha.tools.pacemaker.cib import (
     site_records,
 )
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
-
-RENAMES = "kvmha-renames"
-"""The properties of the guests whose copies have not followed yet: by the new name, the old one and the time."""
 
 # Where a node notes a guest that it makes outside the pools: the cluster has nothing of that one yet.
 NOTE_SUFFIX = ".first-boot"
@@ -86,7 +84,7 @@ def _may_be_misnamed(live: Document, work: UnfinishedWork) -> bool:
 
 def read_absences(live: Document) -> dict[str, Absence]:
     """Return the records of the guests' switches, by the names that the guests have here now."""
-    records = absences.parse_all(own_properties.read(live.records, absences.BLOCK))
+    records = absences.parse_all(own_properties.read(live.records, ABSENCES))
     found = {}
     with contextlib.suppress(DefinitionsError):
         for guest, stored in (guest_definitions.read(live.root) if records else {}).items():
@@ -177,8 +175,7 @@ def _advise_restore(live: Document, guest: str) -> str:
 
 
 def _read_renames(live: Document) -> Iterator[UnfinishedWork]:
-    for name, note in own_properties.read(live.records, RENAMES).items():
-        guest = name.removeprefix(f"{RENAMES}-")
+    for guest, note in RENAMES.list_texts(own_properties.read(live.records, RENAMES)).items():
         (old, _, at) = note.partition(" ")
         # That guest may have been removed since, and its old name given to another.
         if live.records.resource(guest) is not None:
@@ -245,8 +242,7 @@ def format_continuation(disk: PoolDisk, reason: str = "") -> str:
 
 def _read_replicas(live: Document) -> Iterator[UnfinishedWork]:
     verbs = {TAKING: "site switch", RETURNING: "site back"}
-    replicas = site_records.read(live.records).replicas if own_properties.read(live.records, site_records.BLOCK) else {}
-    for guest, replica in replicas.items():
+    for guest, replica in site_records.read(live.records).replicas.items():
         if verb := verbs.get(replica.state):
             order = "--lost" if replica.state == TAKING and replica.is_after_loss else ""
             yield UnfinishedWork(

@@ -13,9 +13,8 @@ from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data.live_cluster import find_params, read_definition
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
+from kvmha.store.blocks import GENIDS
 from kvmha.tools.domain import moved_definition
-from kvmha.tools.domain.moved_definition import GENIDS
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, guest_definitions, own_properties
 
 
@@ -30,8 +29,7 @@ def renew(host: Host, guest: str, options: ChangeOptions) -> None:
     author = options.author
 
     def record(root: Element) -> None:
-        renewed = own_properties.read(cib.read_records(root), GENIDS)
-        own_properties.write(root, GENIDS, {**renewed, moved_definition.name_genid_property(old): genid})
+        own_properties.put(root, GENIDS, old.lower(), genid)
 
     def edit(root: Element) -> None:
         stored = read_definitions(root)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from kvmha import dates
-from kvmha.cluster.description import stored_description
 from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS
 from kvmha.host import Host
 from kvmha.policy.formats import format_count
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.remedy import advise
+from kvmha.store.attributes import LOST_CONFIGURATION
+from kvmha.store.blocks import DESCRIPTION
 from kvmha.store.files import LOST_CIBS
 from kvmha.tools.pacemaker.cib import Document, guest_definitions, own_properties, pool_disks
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -17,8 +18,6 @@ from kvmha.tools.pacemaker.guest_definitions import DefinitionsError, StoredDefi
 MISSING = "missing"
 """A line for each thing that the cluster lacks. People remove this file when they have seen to it."""
 
-ATTRIBUTE = "kvmha-lost-configuration"
-"""The transient attribute of the node that keeps one: the path of MISSING, a space, and a summary."""
 
 MOST_NAMED = 8
 
@@ -55,7 +54,7 @@ def _list_contents(document: Document) -> dict[str, object]:
             contents[f"resource {resource.id}"] = (resource.params, resource.meta)
     for disk in pool_disks.read(records).values():
         contents[f"disk {disk.name} in {disk.pool}"] = (disk.id, disk.size)
-    contents["cluster.yaml"] = own_properties.read(records, stored_description.PROPERTY)
+    contents["cluster.yaml"] = own_properties.read(records, DESCRIPTION)
     return contents
 
 
@@ -101,7 +100,7 @@ def make_points(status: ClusterStatus) -> list[ProtectionPoint]:
     """Return the lines of the status."""
     points = []
     for node in status.nodes:
-        path, _, summary = node.attributes.get(ATTRIBUTE, "").partition(" ")
+        path, _, summary = LOST_CONFIGURATION.find(node.attributes).partition(" ")
         if path:
             text = f"the configuration of {node.name} was replaced when it joined; missing now: {summary}"
             condition = f"take what you need from {path.rpartition('/')[0]}; then"

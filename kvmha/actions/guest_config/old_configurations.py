@@ -15,6 +15,7 @@ from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.record import Record
 from kvmha.storage import definition_copies
+from kvmha.store.blocks import DEFINITIONS
 from kvmha.store.files import DEFINITION_COPY
 from kvmha.tools import libvirt
 from kvmha.tools.domain import disk_elements, disk_sources, parse_identity
@@ -130,7 +131,7 @@ def _read_files_at(host: Host, uri: str, folder: str, names: re.Pattern[str]) ->
 
 def _parse(text: bytes) -> OldConfiguration | None:
     """Return the definitions in a configuration; None if it has none, or is damaged."""
-    if guest_definitions.PROPERTY.encode() not in text:
+    if DEFINITIONS.place.encode() not in text:
         return None
     try:
         root = cib.parse_tree(text, "an old configuration")

@@ -14,28 +14,23 @@ from kvmha.cluster.description.guest_sizes import DRBD_DEVICE, drbd_resource
 from kvmha.cluster.state.guest_processes import read_identity
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, Host
+from kvmha.store.blocks import OPEN_DISKS
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.libvirt.disk_changes import DiskChanges
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Element, Resource, own_properties
 
-BLOCK = "kvmha-open-disks"
-"""handlers/has-work looks for this id."""
 
-PREFIX = "kvmha-open-disk-"
-
-
-def read(live: Cib) -> set[str]:
+def read(live: Cib | Element) -> set[str]:
     """Return the disks that a guest is tied to only because its QEMU has them."""
-    return {name.removeprefix(PREFIX) for name in own_properties.read(live, BLOCK)}
+    return set(OPEN_DISKS.list_texts(own_properties.read(live, OPEN_DISKS)))
 
 
 def write(root: Element, *, add: Collection[str] = (), remove: Collection[str] = ()) -> None:
     """Change which disks those are."""
-    before = read(cib.read_records(root)) if add or remove else set()
+    before = read(root)
     after = before.difference(remove).union(add)
     if after != before:
-        own_properties.write(root, BLOCK, {PREFIX + name: "true" for name in sorted(after)})
+        own_properties.write(root, OPEN_DISKS, {OPEN_DISKS.name_of(name): "true" for name in sorted(after)})
 
 
 def list_named(xml: str, resources: Iterable[DrbdResource]) -> set[str]:

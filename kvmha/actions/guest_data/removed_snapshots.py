@@ -8,11 +8,9 @@ from collections.abc import Collection
 from kvmha.actions.guest_data import snapshot_volumes
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandMissing, Host
+from kvmha.store.blocks import REMOVED_SNAPSHOTS
 from kvmha.store.files import SNAPSHOT_RECORDS
 from kvmha.tools.pacemaker.cib import Cib, Element, own_properties
-
-BLOCK = "kvmha-removed-snapshots"
-"""Has a property for each such node, with the ids."""
 
 
 def remove_record(host: Host, snapshot_id: str) -> None:
@@ -26,7 +24,7 @@ def remove_record(host: Host, snapshot_id: str) -> None:
 
 def read(live: Cib, node: str) -> set[str]:
     """Return the ids of the snapshots that are removed, and that a node may still have."""
-    return own_properties.read_notes(live, BLOCK, node)
+    return own_properties.read_notes(live, REMOVED_SNAPSHOTS, node)
 
 
 def note(host: Host, snapshot_id: str, nodes: Collection[str]) -> None:
@@ -34,7 +32,7 @@ def note(host: Host, snapshot_id: str, nodes: Collection[str]) -> None:
 
     def edit(root: Element) -> None:
         for node in nodes:
-            own_properties.change_notes(root, BLOCK, node, added=[snapshot_id])
+            own_properties.change_notes(root, REMOVED_SNAPSHOTS, node, added=[snapshot_id])
 
     LiveCluster(host).edit(edit)
 
@@ -47,5 +45,5 @@ def remove(host: Host, node: str, ids: set[str]) -> list[str]:
     snapshot_volumes.remove_snapshots(host, own.values())
     for snapshot_id in sorted(ids):
         remove_record(host, snapshot_id)
-    LiveCluster(host).edit(lambda root: own_properties.change_notes(root, BLOCK, node, done=ids))
+    LiveCluster(host).edit(lambda root: own_properties.change_notes(root, REMOVED_SNAPSHOTS, node, done=ids))
     return sorted(own)

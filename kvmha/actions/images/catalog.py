@@ -6,26 +6,19 @@ has the path has the image, also if it was away while another image took the nam
 
 from __future__ import annotations
 
-import json
 import os
 import re
 from collections.abc import Iterable
 
 from kvmha.errors import UserError, no_such
 from kvmha.host import Host
-from kvmha.record import Record, plain
+from kvmha.record import Record
 from kvmha.remedy import about, advise
+from kvmha.store.blocks import IMAGES, REMOVED_IMAGES
 from kvmha.store.decoding import from_plain
 from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Element, own_properties
-
-BLOCK = "kvmha-images"
-PREFIX = "kvmha-image-"
-FORMAT = 1
-
-REMOVED = "kvmha-removed-images"
-"""By node, the files that it is to delete. It deletes no other: a configuration may be new, or an old one."""
 
 ISO = "iso"
 DISK = "disk"
@@ -70,8 +63,8 @@ def name_image(path: str) -> str:
 
 def read(live: Cib) -> dict[str, Image]:
     """Return the images by name, sorted. Raises UserError if a record cannot be read."""
-    images = (_parse(name, text) for name, text in sorted(own_properties.read(live, BLOCK).items()))
-    return {image.name: image for image in images}
+    images = IMAGES.find_all(own_properties.read(live, IMAGES), _decode)
+    return {image.name: image for _, image in sorted(images.items())}
 
 
 def find(live: Cib, name: str, *, option: str = "") -> Image:
@@ -91,8 +84,7 @@ def write(root: Element, image: Image) -> None:
     known = read(live).get(image.name)
     refuse_other(known, image.sha256)
     if known is None:
-        text = json.dumps({"format": FORMAT, **plain(image)}, separators=(",", ":"))
-        own_properties.write(root, BLOCK, {**own_properties.read(live, BLOCK), PREFIX + image.name: text})
+        own_properties.put(root, IMAGES, image.name, IMAGES.render(image))
 
 
 def refuse_other(known: Image | None, sha256: str) -> None:
@@ -103,11 +95,10 @@ def refuse_other(known: Image | None, sha256: str) -> None:
 
 
 def remove(root: Element, image: Image, nodes: Iterable[str]) -> None:
-    """Forget an image, and have these nodes delete their copies."""
-    values = own_properties.read(cib.read_records(root), BLOCK)
-    own_properties.write(root, BLOCK, {key: text for key, text in values.items() if key != PREFIX + image.name})
+    """Forget an image, and have these nodes delete their copies. They delete no other: a configuration may be old."""
+    own_properties.put(root, IMAGES, image.name, "")
     for node in nodes:
-        own_properties.change_notes(root, REMOVED, node, added=[image.file])
+        own_properties.change_notes(root, REMOVED_IMAGES, node, added=[image.file])
 
 
 def is_meant(host: Host, live: Cib, word: str) -> bool:
@@ -125,15 +116,8 @@ def require(path: str, root: Element) -> None:
         )
 
 
-def _parse(name: str, text: str) -> Image:
-    try:
-        values = json.loads(text)
-        if values.pop("format") > FORMAT:
-            raise UserError(about(name, "written by a newer kvmha (upgrade kvmha on this node)"))
-        image: Image = from_plain(Image, values)
-        if not FILE.fullmatch(image.file):
-            raise ValueError("no valid name and digest")
-    except (ValueError, KeyError, TypeError, AttributeError) as error:
-        remedy = "delete that cluster property with crm_attribute, then add the image again"
-        raise UserError(about(name, f"this record of an image cannot be parsed: {error} ({remedy})")) from None
+def _decode(values: object) -> Image:
+    image = from_plain(Image, values)
+    if not FILE.fullmatch(image.file):
+        raise ValueError("no valid name and digest")
     return image

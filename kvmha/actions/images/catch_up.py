@@ -17,6 +17,7 @@ from kvmha.nodes import calls
 from kvmha.nodes.calls import Call, CallError, Nothing
 from kvmha.nodes.lock import HeldError
 from kvmha.remedy import join
+from kvmha.store.blocks import REMOVED_IMAGES
 from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.pacemaker.cib import Document, own_properties
 from kvmha.tools.systemd import background, systemctl
@@ -94,7 +95,7 @@ def tidy_up(host: Host, say: Say) -> None:
                 if host.exists(path) and path in inventory.list_unlisted(host, live.records):
                     say(f"{path}: deleting it, as the image was removed")
                     host.remove(path)
-                note = functools.partial(own_properties.change_notes, block=catalog.REMOVED, node=here, done=[file])
+                note = functools.partial(own_properties.change_notes, row=REMOVED_IMAGES, node=here, done=[file])
                 live.edit(note)
 
 
@@ -106,6 +107,6 @@ def _list_lacking(host: Host, live: Document) -> list[Image]:
 
 def _list_removed(host: Host, live: Document, here: str) -> list[str]:
     """Return the files that this node is to delete, but those that a guest still has."""
-    files = set(filter(catalog.FILE.fullmatch, own_properties.read_notes(live.records, catalog.REMOVED, here)))
+    files = set(filter(catalog.FILE.fullmatch, own_properties.read_notes(live.records, REMOVED_IMAGES, here)))
     unused = files - node_copies.read_own(host, live.records).users.keys() if files else ()
     return [file for file in sorted(unused) if not inventory.list_defined(f"{IMAGE_FILES.path}/{file}", live.root)]

@@ -184,7 +184,7 @@ class ClusterPools:
 
     def edit(self, root: Element, disk: PoolDisk, **changes: FieldOf[PoolDisk]) -> None:
         """Change fields of a disk's record within a transaction."""
-        now = pool_disks.read(cib.read_records(root)).get(disk.name)
+        now = pool_disks.read(root).get(disk.name)
         if now is None or now.id != disk.id:
             raise CommandError((cib.PROGRAM,), f"no longer has the disk {disk.name}: it was deleted in the meantime")
         self.disks[disk.name] = now.replace(**changes)

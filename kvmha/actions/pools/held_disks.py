@@ -11,7 +11,7 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from kvmha import DRBD_MAJOR, HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX, running_command
+from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX, running_command
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, advise_again
 from kvmha.host import CommandError, Host, ending_with_us
@@ -23,9 +23,10 @@ from kvmha.ocf.agent import OcfError
 from kvmha.policy.replica import Replica
 from kvmha.remedy import about, advise
 from kvmha.resources.drbd import held_role
+from kvmha.store.attributes import HELD_ROLE
 from kvmha.tools import drbd
 from kvmha.tools.domain.disks import Disk
-from kvmha.tools.pacemaker import attrd_updater, promotion_constraints
+from kvmha.tools.pacemaker import node_attributes, promotion_constraints
 from kvmha.tools.pacemaker.cib import comparisons
 
 if TYPE_CHECKING:
@@ -72,7 +73,7 @@ def refuse_unavailable(host: Host, resources: Iterable[str], node: str = "") -> 
     for name in held:
         if name in compared and node in compared[name].lacking_kib:
             raise UserError(about(name, f"its replica on {node} lacks data"), advise(f"kvmha drbd mend {name}"))
-        promoted = attrd_updater.query_all(host, HELD_ROLE_PREFIX + name, timeout=TIMEOUT_S) or {}
+        promoted = node_attributes.of_all_nodes(host, HELD_ROLE.of(name), timeout=TIMEOUT_S)
         for other in sorted(promoted.keys() - {node}):
             remedy = "a guest or a command uses it there: wait until that ends, or see " + advise("kvmha drbd status")
             raise UserError(about(name, f"is Primary on {other}"), remedy)

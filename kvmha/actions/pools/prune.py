@@ -19,9 +19,9 @@ from kvmha.policy.pool_users import DELETE, KEPT, NOT_KNOWN, UNUSED, USED, USED_
 from kvmha.policy.pools import DELETING, KEPT_S, PoolDisk
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.blocks import DEFINITIONS, REPLICAS
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import Cib, Element, own_properties, pool_disks, site_records
-from kvmha.tools.pacemaker.guest_definitions import PROPERTY
+from kvmha.tools.pacemaker.cib import Cib, Element, own_properties, pool_disks
 
 if TYPE_CHECKING:
     from kvmha.record import FieldOf
@@ -175,9 +175,9 @@ class Prune:
 
 def _read_namers(live: Cib) -> object:
     """Return all that a configuration has which could name a disk, for comparison."""
-    return [
-        dict(own_properties.read(live, block)) for block in (PROPERTY, site_records.BLOCK)
-    ], disk_users.list_parameters(live)
+    return [dict(own_properties.read(live, block)) for block in (DEFINITIONS, REPLICAS)], disk_users.list_parameters(
+        live
+    )
 
 
 def keep_used_disks(pools: ClusterPools) -> None:

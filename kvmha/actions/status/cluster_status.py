@@ -10,7 +10,6 @@ import threading
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from kvmha import HELD_ROLE_PREFIX
 from kvmha.actions.guest_config import lost_configurations
 from kvmha.actions.status import (
     bookkeeping_status,
@@ -64,8 +63,10 @@ from kvmha.policy.protection.records import Level, NodeLoss
 from kvmha.policy.run_state import LibvirtAnswers
 from kvmha.record import Record
 from kvmha.remedy import Advice, advise, remedies_of, with_condition
+from kvmha.store.attributes import HELD_ROLE
+from kvmha.store.blocks import DISKS
 from kvmha.tools import alert_conf, drbd
-from kvmha.tools.pacemaker import attrd_updater, crm_mon, crm_simulate
+from kvmha.tools.pacemaker import crm_mon, crm_simulate, node_attributes
 from kvmha.tools.pacemaker.cib import Cib, guest_order, node_status, own_properties, pool_disks
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.qemu import qemu_process
@@ -255,7 +256,7 @@ def _with_comparisons(status: ProtectionStatus, live: Cib, now: float) -> Protec
 
 
 def _with_pools(host: Host, status: ProtectionStatus, snapshot: ClusterSnapshot, source: Source) -> ProtectionStatus:
-    if not source.pools and not own_properties.read(source.document.records, pool_disks.BLOCK):
+    if not source.pools and not own_properties.read(source.document.records, DISKS):
         return status
     from kvmha.actions.status.pool_status import with_pools
 
@@ -411,7 +412,7 @@ def _judge_drbd_roles(host: Host, snapshot: ClusterSnapshot, status: ClusterStat
     from kvmha.resources.drbd import local_replica
 
     def is_held(disk: str) -> bool:
-        return bool(attrd_updater.query_all(host, HELD_ROLE_PREFIX + disk, timeout=node_report.TIMEOUT_S))
+        return bool(node_attributes.of_all_nodes(host, HELD_ROLE.of(disk)))
 
     try:
         here = own_name(host, (node.name for node in status.nodes))
@@ -421,7 +422,7 @@ def _judge_drbd_roles(host: Host, snapshot: ClusterSnapshot, status: ClusterStat
         # A start, a stop or a migration may have begun since the cluster was read.
         return (
             points
-            if points and LiveCluster(host, timeout=node_report.TIMEOUT_S).status.resources == status.resources
+            if points and LiveCluster(host, timeout=node_attributes.TIMEOUT_S).status.resources == status.resources
             else ()
         )
     except CommandError:

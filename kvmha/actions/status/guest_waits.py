@@ -11,7 +11,8 @@ from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.protection.records import StartWait
 from kvmha.policy.run_state import PAUSED, RUNNING, WAITING, LibvirtAnswers, RunState
-from kvmha.policy.start_order import WAIT_ATTRIBUTE, WAIT_LIMIT_S, start_waves
+from kvmha.policy.start_order import WAIT_LIMIT_S, start_waves
+from kvmha.store.attributes import START_WAIT
 from kvmha.tools.pacemaker import attrd_updater
 
 TIMEOUT_S = 5.0
@@ -62,7 +63,7 @@ def query_wait(
     """Return for whom a guest with the field ``after`` waits; nothing is asked if libvirt has it running."""
     if run_state in (PAUSED, WAITING) or (run_state == RUNNING and node not in answers.answered):
         with contextlib.suppress(CommandError, ValueError):
-            began_at, names = attrd_updater.query(host, WAIT_ATTRIBUTE + guest, node, timeout=TIMEOUT_S).split()
+            began_at, names = attrd_updater.query(host, START_WAIT.of(guest).place, node, timeout=TIMEOUT_S).split()
             waited_s = max(host.wall_clock() - float(began_at), 0.0)
             # The value stays if the guest is resumed by hand just when its watcher has died.
             if waited_s < WAIT_LIMIT_S:

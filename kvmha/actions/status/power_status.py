@@ -13,8 +13,9 @@ from kvmha.nodes.parallel import run_parallel
 from kvmha.policy.formats import format_duration
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL, ProtectionPoint
 from kvmha.policy.protection.records import Level
-from kvmha.policy.shutdown import ATTRIBUTE, UpsState
+from kvmha.policy.shutdown import UpsState
 from kvmha.remedy import advise
+from kvmha.store.attributes import SHUTTING_DOWN
 from kvmha.tools import nut
 from kvmha.tools.pacemaker.cib import Cib, Element, shutdown_hold, ups_drain
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -90,7 +91,7 @@ def _judge_hold(root: Element, status: ClusterStatus, now: float) -> Iterator[Pr
         return
     names = ", ".join(held[:3]) + (" ..." if len(held) > 3 else "")
     hold = f"{names}: held{_format_age(shutdown_hold.read_beginning(root), now)}"
-    owners = [node.name for node in status.nodes if node.is_online and ATTRIBUTE in node.attributes]
+    owners = [node.name for node in status.nodes if node.is_online and SHUTTING_DOWN.place in node.attributes]
     if owners:
         text = f"{hold} by the shutdown of {', '.join(owners)}, until the next boot"
         yield _point(BAD, text, advise("journalctl --unit=kvmha-shutdown", "shows how far it is", node=owners[0]), held)

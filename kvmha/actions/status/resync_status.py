@@ -7,8 +7,9 @@ from kvmha.policy import resync_progress
 from kvmha.policy.formats import format_bytes, format_count, format_duration
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.protection.records import format_first_three
+from kvmha.store.attributes import STALLED_RESYNCS
 from kvmha.tools.drbd import resyncs
-from kvmha.tools.pacemaker import attrd_updater
+from kvmha.tools.pacemaker import node_attributes
 
 SAMPLE_S = 2.0
 
@@ -45,9 +46,9 @@ def gather_points(host: Host) -> tuple[ProtectionPoint, ...]:
 
 def _gather_stalls(host: Host) -> list[ProtectionPoint]:
     """Return a point for each resynchronisation that the watch of its receiving node has found stalled."""
-    by_node = attrd_updater.query_all(host, resync_progress.STALLED_ATTRIBUTE, timeout=QUERY_TIMEOUT_S) or {}
+    by_node = node_attributes.of_all_nodes(host, STALLED_RESYNCS, timeout=QUERY_TIMEOUT_S)
     points = []
-    for node, value in sorted(by_node.items()):
+    for node, value in by_node.items():
         for resource, _, paused_by in (word.rpartition(":") for word in value.split()):
             problem, remedy = resync_progress.describe_stall(resource, node, paused_by)
             points.append(ProtectionPoint(name="resync", level=REDUCED, said=problem, remedy=remedy))

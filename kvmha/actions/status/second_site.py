@@ -15,6 +15,7 @@ from kvmha.policy.protection import UNKNOWN, ProtectionPoint, ProtectionStatus
 from kvmha.policy.site import SiteSettings
 from kvmha.policy.site_status import SiteStatus
 from kvmha.policy.site_switch import Watch
+from kvmha.store.blocks import ABSENCES
 from kvmha.store.files import SITE_YAML
 from kvmha.tools.pacemaker import absences, cib
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, site_records
@@ -74,7 +75,7 @@ def _judge_cluster(
     if settings.standby:
         notes = {resource.id: resource.meta.get(LEAVING, "") for resource in live.primitives()}
         stopped = {name for name, note in notes.items() if note.startswith(kept_stopped.SITE)}
-        records = absences.parse_all(own_properties.read(live, absences.BLOCK))
+        records = absences.parse_all(own_properties.read(live, ABSENCES))
         running = set(running)
         # After a loss the agent refuses these at once. The cluster records that later, and only with quorum.
         if watch is not None and watch.standby == settings.standby:

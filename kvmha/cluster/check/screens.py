@@ -11,6 +11,7 @@ from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.policy.formats import format_list
 from kvmha.remedy import advise, advise_step
+from kvmha.store.blocks import DEFINITIONS
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
 
@@ -45,7 +46,7 @@ def _find_passwords(facts: Facts, path: str) -> Collection[str]:
     if facts.cib is None or not path.startswith(KEPT):
         return ()
     try:
-        stored = guest_definitions.from_properties(own_properties.read(facts.cib, guest_definitions.PROPERTY))
+        stored = guest_definitions.from_properties(own_properties.read(facts.cib, DEFINITIONS))
     except guest_definitions.DefinitionsError:
         return ()
     kept = stored.get(path.removeprefix(KEPT))

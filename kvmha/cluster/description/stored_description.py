@@ -5,9 +5,6 @@ It is the text of cluster.yaml as it was written, packed, with ``...`` in place 
 
 from __future__ import annotations
 
-import base64
-import json
-import zlib
 from collections.abc import Callable, Mapping
 from typing import Any
 
@@ -16,12 +13,9 @@ from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
 from kvmha.policy.secret_names import HIDDEN, has_secret_address, is_secret
 from kvmha.record import plain
-from kvmha.remedy import about, advise
+from kvmha.store.blocks import DESCRIPTION
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, own_properties
-
-PROPERTY = "kvmha-description"
-"""The property, and the id of its block."""
 
 HAS_SITE = "kvmha-has-site"
 HAS_POOLS = "kvmha-has-pools"
@@ -33,7 +27,6 @@ TIMED_SECTIONS = ("backup", "site", "snapshots")
 SOURCE = "the description applied last"
 """What messages call it."""
 
-FORMAT = 1
 
 NAMING_OTHERS = ("prefers", "nodes", "apart_from", "never_with")
 
@@ -46,28 +39,14 @@ def read(live: cib.Cib) -> ClusterDescription | None:
 
 def read_text(live: cib.Cib) -> str | None:
     """Return the description as it was written; None if nothing was applied yet. Raises UserError if it is damaged."""
-    packed = own_properties.read(live, PROPERTY).get(PROPERTY)
-    if packed is None:
-        return None
-    try:
-        content = json.loads(zlib.decompress(base64.b64decode(packed, validate=True)))
-        is_newer = content["format"] > FORMAT
-        text = str(content["text"])
-    except (ValueError, KeyError, TypeError, zlib.error):
-        raise UserError(
-            about(SOURCE, "damaged in the cluster's configuration"),
-            advise("kvmha cluster apply cluster.yaml", "writes it again", blanks=["cluster.yaml"]),
-        ) from None
-    if is_newer:
-        raise UserError(about(SOURCE, "written by a newer kvmha (upgrade kvmha on this node)"))
-    return text
+    packed = own_properties.read(live, DESCRIPTION).get(DESCRIPTION.place)
+    return None if packed is None else DESCRIPTION.parse(packed, lambda content: str(content["text"]), subject=SOURCE)
 
 
 def write(root: Element, text: str) -> None:
     """Write the text of a valid cluster.yaml into a configuration, without its passwords."""
-    content = json.dumps({"format": FORMAT, "text": description_text.hide_secrets(text)})
-    packed = base64.b64encode(zlib.compress(content.encode(), 9)).decode()
-    own_properties.write(root, PROPERTY, {PROPERTY: packed, **dict.fromkeys(_list_marks(text), "true")})
+    packed = DESCRIPTION.render({"text": description_text.hide_secrets(text)})
+    own_properties.write(root, DESCRIPTION, {DESCRIPTION.place: packed, **dict.fromkeys(_list_marks(text), "true")})
 
 
 def _list_marks(text: str) -> list[str]:
@@ -113,7 +92,7 @@ def remove_guest(root: Element, name: str) -> None:
 
 def rename_guest(root: Element, old: str, new: str) -> str:
     """Rename a guest in the description that the cluster keeps, if it has one; return why not, or nothing."""
-    if not own_properties.read(cib.read_records(root), PROPERTY):
+    if not own_properties.read(root, DESCRIPTION):
         return ""
     return _edit(root, lambda text: description_text.rename_guest(text, old, new))
 

@@ -22,6 +22,7 @@ from kvmha.policy.guest_needs import GuestNeeds
 from kvmha.policy.network_links import normalize_address
 from kvmha.policy.node_facts import NodeFacts
 from kvmha.policy.power_agents import SBD_AGENTS
+from kvmha.store.blocks import FIRMWARE
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.corosync.corosync_conf import Section
 from kvmha.tools.drbd import drbd_conf
@@ -163,9 +164,8 @@ def guest_facts(facts: Facts) -> tuple[GuestFacts, ...]:
 
 
 def _firmware_record(facts: Facts, guest: Resource) -> firmware_copies.FirmwareRecord | None:
-    records = own_properties.read(facts.cib, firmware_copies.BLOCK) if facts.cib is not None else {}
-    text = records.get(firmware_copies.property_name(guest.id))
-    return None if text is None else firmware_copies.parse_record(text)
+    records = own_properties.read(facts.cib, FIRMWARE) if facts.cib is not None else {}
+    return FIRMWARE.find(records, firmware_copies.FirmwareRecord, guest.id)
 
 
 def _with_missing_firmware(

@@ -26,6 +26,7 @@ from kvmha.policy.node_facts import GuestDefinition, NodeFacts
 from kvmha.policy.site import SiteSettings, describe_pulled
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.blocks import BACKUPS
 from kvmha.store.files import CLUSTER_YAML, COLD_START
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.pacemaker import cib as cib_reader
@@ -278,7 +279,7 @@ def read_backups(document: cib_reader.Document, description: ClusterDescription 
     if settings is None:
         return None
     live = document.records
-    records = own_properties.read(live, backup_records.BLOCK)
+    records = own_properties.read(live, BACKUPS)
     backups, proofs = backup_records.parse_records(records)
     try:
         pulled, pulled_at = describe_pulled(site_records.read(live))

@@ -21,9 +21,10 @@ from kvmha.policy.level_proofs import LevelProof
 from kvmha.policy.level_tests import LevelTest
 from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.remedy import about, advise
+from kvmha.store.attributes import FENCE_TRIALS, LAST_FENCING, LEVEL_TESTS
 from kvmha.tools.fencing import agent_errors, fence_agent
 from kvmha.tools.fencing.fence_agent import Metadata
-from kvmha.tools.pacemaker import crm_attribute
+from kvmha.tools.pacemaker import node_attributes
 from kvmha.tools.pacemaker.cib import parse_timeout_ms
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
@@ -140,14 +141,13 @@ def record_trials(host: Host, node: str, facts: Facts, new_trials: Iterable[Fenc
     mine = [path for path in fence_paths(facts) if path.node == node]
     before = [trial for trial in recorded_trials(facts) if trial.node == node]
     text = fencing_proof.format_trials(fencing_proof.merge_trials(before, new_trials, mine))
-    argv = crm_attribute.set_node_attribute_argv(node, fencing_proof.ATTRIBUTE, text)
-    host.run(*argv, timeout=CLUSTER_LIMIT)
+    node_attributes.write_permanent(host, FENCE_TRIALS, node, text, timeout=CLUSTER_LIMIT)
 
 
 def record_level_test(host: Host, facts: Facts, test: LevelTest) -> None:
     """Write the beginning or the result of a test into its target's attribute. Raises CommandError."""
     text = level_tests.format_tests(level_tests.add_test(recorded_level_tests(facts, test.target), test))
-    host.run(*crm_attribute.set_node_attribute_argv(test.target, level_tests.ATTRIBUTE, text), timeout=CLUSTER_LIMIT)
+    node_attributes.write_permanent(host, LEVEL_TESTS, test.target, text, timeout=CLUSTER_LIMIT)
 
 
 def record_fencings(host: Host, facts: Facts, status: ClusterStatus) -> None:
@@ -157,11 +157,10 @@ def record_fencings(host: Host, facts: Facts, status: ClusterStatus) -> None:
     if any(resource.pending for resource in status.resources):
         return
     for node, at in status.last_fencings().items():
-        kept = attributes.get(node, {}).get(fencing_proof.FENCED_ATTRIBUTE, "")
+        kept = LAST_FENCING.find(attributes.get(node, {}))
         if node in attributes and kept.partition(" ")[0] != str(int(at)):
             text = fencing_proof.format_fencing(node, at, fence_paths(facts))
-            argv = crm_attribute.set_node_attribute_argv(node, fencing_proof.FENCED_ATTRIBUTE, text)
-            host.run(*argv, timeout=CLUSTER_LIMIT)
+            node_attributes.write_permanent(host, LAST_FENCING, node, text, timeout=CLUSTER_LIMIT)
 
 
 def switch_power(host: Host, facts: Facts, target: str, node: str, action: str) -> str:

@@ -17,14 +17,14 @@ from kvmha.storage.disks import find_disks
 from kvmha.storage.exclusive_use import read_claims
 from kvmha.storage.locks import guest_lock_s, has_disk_with_endless_locks
 from kvmha.storage.places import read_places
+from kvmha.store.attributes import LOCK_TIMES, START_FILES
 from kvmha.tools.domain.drives import list_drives
 from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt.connection import LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.start_objects import StartObjects
 from kvmha.tools.pacemaker import cib as cib_reader
-from kvmha.tools.pacemaker import consent
+from kvmha.tools.pacemaker import consent, node_attributes
 from kvmha.tools.pacemaker.cib import is_true, node_status
-from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.qemu import qemu_img
 
 URI = "qemu:///system"
@@ -145,11 +145,11 @@ def publish_missing_files(host: Host, node: str, cib: str, facts: Facts) -> None
         if node in guest.missing
     }
     attributes = node_status.transient_attributes(cib_reader.load(cib).root).get(node, {})
-    text = start_files.renew_report(attributes.get(start_files.ATTRIBUTE, ""), missing, now=host.wall_clock())
+    text = start_files.renew_report(START_FILES.find(attributes), missing, now=host.wall_clock())
     if text:
-        Attribute.named(start_files.ATTRIBUTE).write(host, text, timeout=CLUSTER_LIMIT)
+        node_attributes.write(host, START_FILES, text, timeout=CLUSTER_LIMIT)
     times = start_files.format_lock_times(
         {name: looked_at[path].lock_s for name, path in paths.items() if path in looked_at}
     )
-    if times != attributes.get(start_files.LOCKS_ATTRIBUTE, ""):
-        Attribute.named(start_files.LOCKS_ATTRIBUTE).write(host, times, timeout=CLUSTER_LIMIT)
+    if times != LOCK_TIMES.find(attributes):
+        node_attributes.write(host, LOCK_TIMES, times, timeout=CLUSTER_LIMIT)

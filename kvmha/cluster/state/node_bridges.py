@@ -1,24 +1,17 @@
-"""What each node tells the others of its guests' bridges: their uplinks, and their spanning tree.
-
-It is a private attribute: it is not in the CIB, aborts no transition, and goes when the node leaves.
-"""
+"""What each node tells the others of its guests' bridges: their uplinks, and their spanning tree."""
 
 from __future__ import annotations
 
-import contextlib
-import json
 from collections.abc import Collection
 from urllib.parse import quote, unquote
 
 from kvmha.host import Host
 from kvmha.policy.host_facts import GuestBridge
-from kvmha.record import plain
-from kvmha.store.decoding import from_plain
+from kvmha.store.attributes import BRIDGES
+from kvmha.store.decoding import list_of
 from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network import guest_networks, rtnetlink
-from kvmha.tools.pacemaker import attrd_updater
-
-ATTRIBUTE = "kvmha-bridges"
+from kvmha.tools.pacemaker import node_attributes
 
 TIMEOUT_S = 10.0
 
@@ -41,14 +34,12 @@ def gather_bridges(host: Host, networks: Collection[str]) -> tuple[GuestBridge, 
 def publish(host: Host, bridges: tuple[GuestBridge, ...]) -> None:
     """Tell the other nodes of this node's bridges. Raises CommandError."""
     # attrd_updater prints a value between quotes, as it is.
-    text = quote(json.dumps([plain(bridge) for bridge in bridges], separators=(",", ":")), safe="[]{}:,")
-    attrd_updater.write(host, ATTRIBUTE, text, timeout=TIMEOUT_S)
+    text = quote(BRIDGES.render(bridges), safe="[]{}:,")
+    node_attributes.write(host, BRIDGES, text, timeout=TIMEOUT_S)
 
 
 def query(host: Host) -> dict[str, tuple[GuestBridge, ...]]:
     """Return the bridges of the nodes that have told them. Raises CommandError."""
-    bridges = {}
-    for node, text in sorted((attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}).items()):
-        with contextlib.suppress(ValueError, TypeError):
-            bridges[node] = tuple(from_plain(GuestBridge, values) for values in json.loads(unquote(text)))
-    return bridges
+    texts = node_attributes.of_all_nodes(host, BRIDGES, timeout=TIMEOUT_S)
+    by_node = {node: BRIDGES.load(unquote(text), list_of(GuestBridge)) for node, text in texts.items()}
+    return {node: bridges for node, bridges in by_node.items() if bridges is not None}

@@ -1,35 +1,27 @@
 """A node's facts as the cluster keeps them, so that a status can run the rules of the check without asking the node.
 
-The report is a private attribute: it is not in the CIB, aborts no transition, and goes when the node leaves.
 Invariant: a report that is old, unreadable or of another version says nothing.
 """
 
 from __future__ import annotations
 
-import base64
-import contextlib
-import json
-import zlib
 from collections.abc import Collection, Mapping, Sequence
+from typing import Any
 
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.from_files import guest_facts, with_node_settings
 from kvmha.cluster.facts.records import KEPT, definition_path
-from kvmha.host import CommandError, Host
+from kvmha.host import Host
 from kvmha.policy import start_files
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.node_facts import GuestDefinition, NodeFacts, parse_node_facts
 from kvmha.policy.start_files import CLOCK_AHEAD_S, FRESH_S
-from kvmha.record import Record, plain
+from kvmha.record import Record
+from kvmha.store.attributes import NODE_FACTS, START_FILES
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.drbd.drbd_conf import DrbdConfError
-from kvmha.tools.pacemaker import attrd_updater
+from kvmha.tools.pacemaker import node_attributes
 from kvmha.tools.pacemaker.cib import Document, Element, node_status, simulated_events
-
-ATTRIBUTE = "kvmha-node-facts"
-VERSION = 1
-
-TIMEOUT_S = 5.0
 
 MAX_LENGTH = 60_000
 """Characters of the longest report: half of what Pacemaker's daemons take in one message."""
@@ -52,30 +44,25 @@ def publish_report(host: Host, node: NodeFacts) -> None:
     node = node.replace(
         runtime=None, expected_votes=None, round_trips=(), servers=None, secret_files=None, definitions=definitions
     )
-    text = _format_report(node, host.wall_clock())
+    text = NODE_FACTS.render(NodeReport(at=host.wall_clock(), facts=node))
     if len(text) > MAX_LENGTH:
-        text = _format_report(node.replace(definitions=None, drbd=None), host.wall_clock())
-    attrd_updater.write(host, ATTRIBUTE, text, timeout=TIMEOUT_S)
-
-
-def _format_report(node: NodeFacts, at: float) -> str:
-    text = json.dumps({"version": VERSION, "at": at, "facts": plain(node)})
-    return base64.b64encode(zlib.compress(text.encode())).decode()
+        text = NODE_FACTS.render(NodeReport(at=host.wall_clock(), facts=node.replace(definitions=None, drbd=None)))
+    node_attributes.write(host, NODE_FACTS, text)
 
 
 def query_reports(host: Host, nodes: Sequence[str]) -> dict[str, NodeReport]:
     """Return the reports of those nodes that have one."""
-    try:
-        texts = (attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}) if nodes else {}
-    except CommandError:
-        return {}
+    texts = node_attributes.try_of_all_nodes(host, NODE_FACTS) if nodes else {}
     reports = {}
     for node in nodes:
-        with contextlib.suppress(ValueError, TypeError, KeyError, zlib.error):
-            values = json.loads(zlib.decompress(base64.b64decode(texts[node])))
-            if values["version"] == VERSION and -CLOCK_AHEAD_S <= host.wall_clock() - values["at"] <= FRESH_S:
-                reports[node] = NodeReport(at=values["at"], facts=parse_node_facts(values["facts"]).replace(node=node))
+        report = NODE_FACTS.load(texts.get(node, ""), _decode_report)
+        if report is not None and -CLOCK_AHEAD_S <= host.wall_clock() - report.at <= FRESH_S:
+            reports[node] = report.replace(facts=report.facts.replace(node=node))
     return reports
+
+
+def _decode_report(values: Mapping[str, Any]) -> NodeReport:
+    return NodeReport(at=float(values["at"]), facts=parse_node_facts(values["facts"]))
 
 
 def with_reported_memory(snapshot: ClusterSnapshot, reports: Mapping[str, NodeReport]) -> ClusterSnapshot:
@@ -93,12 +80,12 @@ def with_reported_memory(snapshot: ClusterSnapshot, reports: Mapping[str, NodeRe
 def without_ended_silence(document: Document, answering: Collection[str]) -> Document:
     """Return a CIB in which the nodes whose libvirt has just answered no longer report that it does not."""
     attributes = node_status.transient_attributes(document.root)
-    texts = {node: attributes.get(node, {}).get(start_files.ATTRIBUTE, "") for node in answering}
+    texts = {node: START_FILES.find(attributes.get(node, {})) for node in answering}
     changed = {node: new for node, text in texts.items() if (new := start_files.without_silence(text)) != text}
 
     def edit(root: Element) -> None:
         for node, text in changed.items():
-            simulated_events.set_transient_attribute(root, node, start_files.ATTRIBUTE, text)
+            simulated_events.set_transient_attribute(root, node, START_FILES.place, text)
 
     return document.edited(edit) if changed else document
 

@@ -6,14 +6,12 @@ import contextlib
 from collections.abc import Collection
 
 from kvmha import dates
-from kvmha.host import CommandError, Host
+from kvmha.host import Host
 from kvmha.policy import early_warnings
 from kvmha.policy.early_warnings import DeadLink, EndingCertificate, RedundancyReport
+from kvmha.store.attributes import REDUNDANCY
 from kvmha.tools import x509
-from kvmha.tools.pacemaker import attrd_updater
-
-ATTRIBUTE = "kvmha-redundancy-1"
-"""The word seen, then link:NUMBER:PEER and certificate:DAYS:DATE:PATH. Another form gets another number."""
+from kvmha.tools.pacemaker import node_attributes
 
 CERTIFICATE_FILES = (
     ("/etc/pki/libvirt/servercert.pem", "/etc/pki/libvirt/clientcert.pem", "/etc/pki/CA/cacert.pem"),
@@ -24,23 +22,18 @@ CERTIFICATE_FILES = (
 )
 """Those of libvirt, and of QEMU; a group is in use if its first file is there."""
 
-TIMEOUT_S = 5.0
-
 
 def publish(host: Host, report: RedundancyReport) -> None:
     """Give the cluster this node's report. Raises CommandError."""
     words = ["seen", *(f"link:{link.number}:{link.peer}" for link in report.dead_links)]
     if ending := report.certificate:
         words.append(f"certificate:{ending.days}:{ending.date}:{ending.path}")
-    attrd_updater.write(host, ATTRIBUTE, " ".join(words), timeout=TIMEOUT_S)
+    node_attributes.write(host, REDUNDANCY, " ".join(words))
 
 
 def query(host: Host, online: Collection[str]) -> dict[str, RedundancyReport]:
     """Return the reports of those nodes that have one, without the links to any other node."""
-    try:
-        texts = attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}
-    except CommandError:
-        return {}
+    texts = node_attributes.try_of_all_nodes(host, REDUNDANCY)
     return {node: _parse(texts[node], online) for node in online if node in texts}
 
 

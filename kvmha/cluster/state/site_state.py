@@ -6,17 +6,14 @@ from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy import site_records
 from kvmha.policy.site import SiteState
-from kvmha.policy.site_switch import WATCH, Watch
+from kvmha.policy.site_switch import Watch
 from kvmha.remedy import about
-from kvmha.store.files import SITE_RECORDS
+from kvmha.store.files import SITE_RECORDS, SITE_WATCH
 
 
 def read_watch(host: Host) -> Watch | None:
     """Return what this node of the home knows of its standby; None if there is no such file that can be read."""
-    try:
-        return site_records.parse_record(Watch, WATCH, host.read(WATCH))
-    except (OSError, ValueError):
-        return None
+    return SITE_WATCH.read(host, Watch)
 
 
 def read_machine_state(host: Host) -> SiteState:

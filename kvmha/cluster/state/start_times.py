@@ -8,18 +8,15 @@ from __future__ import annotations
 import contextlib
 import re
 
-from kvmha.host import CommandError, Host
+from kvmha.host import Host
+from kvmha.store.attributes import TIMED_STARTS
 from kvmha.store.files import START_TIMES
-from kvmha.tools.pacemaker import attrd_updater
+from kvmha.tools.pacemaker import node_attributes
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib.node_status import OperationResult
 
-ATTRIBUTE = "kvmha-start-times"
-
 MAX_STARTS = 200
 """The newest ones stay, so those of removed guests go in time."""
-
-TIMEOUT_S = 5.0
 
 WORD = re.compile(r"([^,]+),([0-9]{1,12}),([0-9]{1,12})")
 
@@ -34,16 +31,13 @@ def publish(host: Host, since_boot: str) -> None:
         with contextlib.suppress(OSError):
             START_TIMES.write_text(host, f"{text}\n")
     if text:
-        attrd_updater.write(host, ATTRIBUTE, text, timeout=TIMEOUT_S)
+        node_attributes.write(host, TIMED_STARTS, text)
 
 
 def query(host: Host) -> tuple[OperationResult, ...]:
     """Return the starts of all nodes that are online; none if the cluster does not answer."""
-    try:
-        texts = attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}
-    except CommandError:
-        return ()
-    return tuple(start for node, text in sorted(texts.items()) for start in _parse(text, node))
+    texts = node_attributes.try_of_all_nodes(host, TIMED_STARTS)
+    return tuple(start for node, text in texts.items() for start in _parse(text, node))
 
 
 def _parse(text: str, node: str) -> list[OperationResult]:

@@ -8,13 +8,11 @@ from __future__ import annotations
 from xml.etree import ElementTree
 
 from kvmha.cluster.state.live import LiveCluster
-from kvmha.host import CommandError, Host
+from kvmha.host import Host
+from kvmha.store.attributes import UNWRITABLE
 from kvmha.tools.linux import unwritable_folders
-from kvmha.tools.pacemaker import attrd_updater
+from kvmha.tools.pacemaker import node_attributes
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
-
-ATTRIBUTE = "kvmha-bookkeeping-1"
-"""Words of the form FAULT:PATH. Another form gets another number."""
 
 OUTDATED = "outdated"
 
@@ -29,16 +27,13 @@ def publish(host: Host) -> None:
     words = unwritable_folders.list_faults(host)
     if _is_saved_cib_outdated(host):
         words.append(f"{OUTDATED}:{CIB_FILE}")
-    attrd_updater.write(host, ATTRIBUTE, " ".join(words), timeout=TIMEOUT_S)
+    node_attributes.write(host, UNWRITABLE, " ".join(words), timeout=TIMEOUT_S)
 
 
 def query(host: Host) -> list[tuple[str, str, str]]:
     """Return node, fault and path of all that is published."""
-    try:
-        texts = attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}
-    except CommandError:
-        return []
-    return [(node, *word.partition(":")[::2]) for node in sorted(texts) for word in texts[node].split()]
+    texts = node_attributes.try_of_all_nodes(host, UNWRITABLE, timeout=TIMEOUT_S)
+    return [(node, *word.partition(":")[::2]) for node in texts for word in texts[node].split()]
 
 
 def _is_saved_cib_outdated(host: Host) -> bool:

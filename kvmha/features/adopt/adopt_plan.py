@@ -8,9 +8,9 @@ from collections.abc import Callable, Mapping
 from kvmha.errors import UserError
 from kvmha.features.adopt import adopt_parameters, adopt_utilization
 from kvmha.ocf.tracing import TRACE_PARAMS
-from kvmha.policy import firmware_copies
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.blocks import FIRMWARE
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, editor, own_properties
 
@@ -237,7 +237,7 @@ def replace_agents(root: Element, plan: AdoptPlan) -> None:
         _set_utilization(root, swap, swap.new_utilization)
         if plan.direction == TO_SHELL:
             # The shell agent makes no copies, so the record would name an outdated one as the newest.
-            own_properties.remove(root, firmware_copies.BLOCK, firmware_copies.property_name(swap.resource))
+            own_properties.put(root, FIRMWARE, swap.resource, "")
 
 
 def restore_agents(root: Element, plan: AdoptPlan) -> None:

@@ -13,8 +13,9 @@ from kvmha.cluster.state.node_facts import CIB_COPY
 from kvmha.errors import UserError
 from kvmha.features.apply import apply_plan
 from kvmha.host import Host
+from kvmha.store.blocks import DEFINITIONS
 from kvmha.tools.domain import graphics_passwords
-from kvmha.tools.pacemaker import cib, guest_definitions
+from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 
@@ -51,7 +52,7 @@ def _refuse_stopped_cluster(host: Host) -> None:
         saved = host.read_bytes(CIB_COPY, cib.MAX_BYTES)
     except (OSError, ValueError):
         return
-    if guest_definitions.PROPERTY.encode() in saved and apply_plan.read_live_cib(host) is None:
+    if DEFINITIONS.place.encode() in saved and apply_plan.read_live_cib(host) is None:
         remedy = "start the cluster here first, or run this on another node"
         raise UserError(
             f"the cluster is stopped on {host.name()}, so its guests' definitions cannot be read ({remedy})"

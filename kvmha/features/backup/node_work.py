@@ -11,13 +11,12 @@ from kvmha.errors import UserError
 from kvmha.features.backup import backup_job
 from kvmha.host import CommandError, Host
 from kvmha.nodes import lock, own_name
-from kvmha.policy.backup_records import RUNNING
 from kvmha.remedy import about, advise
+from kvmha.store.attributes import RUNNING_BACKUP
 from kvmha.store.files import BACKUP_LOCK
 from kvmha.tools.libvirt import LibvirtError
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import cib, node_attributes
 from kvmha.tools.pacemaker.cib import node_status
-from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.systemd import timer_rest
 
 
@@ -27,18 +26,18 @@ def marked_backup(host: Host, guest: str) -> Iterator[None]:
 
     The status reads it.
     """
-    mark = Attribute.named(RUNNING + guest)
+    mark = RUNNING_BACKUP.of(guest)
     # It is the timer that ends the backup of a process that is killed.
     timer_rest.end_rest(host, timer_rest.BACKUP)
     _remove_old_marks(host)
-    mark.write(host, str(int(host.wall_clock())), timeout=CLUSTER_TIMEOUT_S)
+    node_attributes.write(host, mark, str(int(host.wall_clock())), timeout=CLUSTER_TIMEOUT_S)
     try:
         yield
     finally:
         # Only a mark has the timer look for a job that libvirt did not end. It removes one that stays, too.
         with contextlib.suppress(CommandError):
             backup_job.end_dead_jobs(host)
-            mark.write(host, "", timeout=CLUSTER_TIMEOUT_S)
+            node_attributes.write(host, mark, "", timeout=CLUSTER_TIMEOUT_S)
 
 
 @contextlib.contextmanager
@@ -70,7 +69,8 @@ def end_dead_work(host: Host) -> bool:
 
 def list_marks(host: Host, root: cib.Element) -> list[str]:
     """Return the names of this node's marks in a CIB."""
-    return [name for name in node_status.transient_attributes(root).get(own_name(host), {}) if name.startswith(RUNNING)]
+    names = node_status.transient_attributes(root).get(own_name(host), {})
+    return [name for name in names if name.startswith(RUNNING_BACKUP.place)]
 
 
 def _remove_old_marks(host: Host) -> None:
@@ -82,4 +82,4 @@ def _remove_old_marks(host: Host) -> None:
     except LibvirtError:
         return
     for name in marks:
-        Attribute.named(name).write(host, "", timeout=CLUSTER_TIMEOUT_S)
+        node_attributes.write(host, RUNNING_BACKUP.replace(place=name), "", timeout=CLUSTER_TIMEOUT_S)

@@ -22,12 +22,12 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.guests import overview
 from kvmha.host import Host
-from kvmha.policy import firmware_copies, service_check
 from kvmha.policy.holds import EXCLUSION
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import PoolDisk
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.blocks import ANSWERED, FIRMWARE
 from kvmha.store.files import GUEST_FILES
 from kvmha.tools.domain import graphics_passwords, parse_identity
 from kvmha.tools.pacemaker import cib
@@ -158,8 +158,8 @@ def _remove_from_configuration(
     base = live_description.describe(host, live) if described is None else described
     before = live_description.with_live_disks(live_description.with_live_guests(base, live), live)
     resource_change.ResourceChange(name, before, resource_change.without_guest(before, name)).apply(root)
-    own_properties.remove(root, firmware_copies.BLOCK, firmware_copies.property_name(name))
-    own_properties.remove(root, service_check.ANSWERED_BLOCK, service_check.ANSWERED_PROPERTY + name)
+    own_properties.put(root, FIRMWARE, name, "")
+    own_properties.put(root, ANSWERED, name, "")
     _keep_drbd_exclusions(root, name)
     constraints = resource_change.remove_resource(root, name)
     resource_change.follow_start_orders(root, live, name)

@@ -14,7 +14,6 @@ from typing import Protocol
 
 from kvmha.actions.admission import definition, node_objections, safety
 from kvmha.actions.command_frame import unfinished
-from kvmha.actions.command_frame.unfinished import RENAMES
 from kvmha.actions.guest_config import renamed_definition, resource_change
 from kvmha.actions.guest_config.change import find_guest, read_definitions
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
@@ -24,10 +23,12 @@ from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.host import Host
-from kvmha.policy import backup_records, firmware_copies, service_check
+from kvmha.policy import firmware_copies
 from kvmha.policy.unfinished_work import RENAME
 from kvmha.record import Record
 from kvmha.remedy import about, advise
+from kvmha.store.attributes import RUNNING_BACKUP
+from kvmha.store.blocks import ANSWERED, BACKUPS, FIRMWARE, PROOFS, RENAMES, UNDO_SNAPSHOTS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import (
     Document,
@@ -39,7 +40,6 @@ from kvmha.tools.pacemaker.cib import (
     pool_disks,
     resource_name,
     target_role,
-    undo_snapshots,
 )
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 
@@ -88,7 +88,7 @@ def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies:
             f"kvmha guest rename {old} {new}", "continues"
         )
         copies.follow(old, new, at)
-        store.live.edit(lambda root: _note_unfinished(root, new, ""))
+        store.live.edit(lambda root: own_properties.put(root, RENAMES, new, ""))
         if is_continued and live.records.resource(old) is not None:
             operation.remedy = "choose another name"
             raise UserError(
@@ -103,11 +103,6 @@ def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies:
 
 def _is_domain_renamed(live: Document, after: Document, old: str, new: str) -> bool:
     return find_guest(after.records, new).params.get("domain") != find_guest(live.records, old).params.get("domain")
-
-
-def _note_unfinished(root: Element, name: str, note: str) -> None:
-    notes = {**own_properties.read(cib.read_records(root), RENAMES), f"{RENAMES}-{name}": note}
-    own_properties.write(root, RENAMES, {key: text for key, text in notes.items() if text})
 
 
 def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None], copies: Copies) -> Document:
@@ -171,8 +166,7 @@ def _copy_firmware(store: GuestStore, old: str, new_xml: str) -> None:
     live = store.live
     xml = read_definitions(live.root)[old].xml
     uuid = definition.parse(xml, old).uuid
-    text = own_properties.read(live.records, firmware_copies.BLOCK).get(firmware_copies.property_name(old), "")
-    record = firmware_copies.parse_record(text)
+    record = FIRMWARE.find(own_properties.read(live.records, FIRMWARE), firmware_copies.FirmwareRecord, old)
     if parse_paths(xml).get(NVRAM) == parse_paths(new_xml).get(NVRAM) or (record is not None and record.uuid == uuid):
         return
     peer_uri = functools.partial(libvirt_uri, find_guest(live.records, old).params)
@@ -186,7 +180,7 @@ def _refuse_busy(root: Element, old: str, new: str) -> None:
     """Raise UserError if the guest may start, or something is under way that knows it by its name."""
     live = cib.read_records(root)
     unfinished.refuse(cib.load(cib.format_tree(root)), "guest rename", old)
-    is_backed_up = any(backup_records.RUNNING + old in own for own in node_status.transient_attributes(root).values())
+    is_backed_up = any(RUNNING_BACKUP.place + old in own for own in node_status.transient_attributes(root).values())
     if editor.find_element(root, new) is not None:
         raise UserError(about(old, f"the name {new} is taken in the cluster"), "choose another one")
     if not target_role.is_stopped(live, find_guest(live, old)):
@@ -220,18 +214,12 @@ def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) ->
         )
         cib_definitions.write(root, stored)
         editor.set_value(root, editor.require_element(root, new), "instance_attributes", "domain", new)
-    for block, prefix in (
-        (firmware_copies.BLOCK, firmware_copies.property_name("")),
-        (service_check.ANSWERED_BLOCK, service_check.ANSWERED_PROPERTY),
-        (backup_records.BLOCK, backup_records.BACKUP),
-        (backup_records.BLOCK, backup_records.PROOF),
-        (undo_snapshots.BLOCK, undo_snapshots.PREFIX),
-    ):
-        own_properties.rename(root, block, prefix + old, prefix + new)
+    for row in (FIRMWARE, ANSWERED, BACKUPS, PROOFS, UNDO_SNAPSHOTS):
+        own_properties.rename(root, row, old, new)
     for disk in pool_disks.read(live).values():
         if disk.guest == old:
             pool_disks.write(root, disk.replace(guest=new))
     reason = stored_description.rename_guest(root, old, new)
     if reason:
         raise UserError(about(old, f"cannot be renamed in {stored_description.SOURCE}: {reason}"))
-    _note_unfinished(root, new, f"{old} {at:.3f}")
+    own_properties.put(root, RENAMES, new, f"{old} {at:.3f}")

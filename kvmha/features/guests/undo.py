@@ -18,6 +18,7 @@ from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.storage import definition_copies
 from kvmha.storage.definition_copies import NodeCopy
+from kvmha.store.blocks import DEFINITIONS
 from kvmha.tools.domain import boot_order, graphics_passwords, moved_definition
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.cib import Element, own_properties
@@ -97,7 +98,7 @@ def restore_all(host: Host, options: ChangeOptions) -> Restoration:
 
         def edit(new: Element) -> None:
             definitions = guest_definitions.to_properties({**restored, **_readable_definitions(new)})
-            own_properties.write(new, guest_definitions.PROPERTY, definitions)
+            own_properties.write(new, DEFINITIONS, definitions)
             own_properties.put_back(new, newest.lost_records)
 
         live = store.live

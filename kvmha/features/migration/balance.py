@@ -8,7 +8,6 @@ for as long as a node is short of processors and a move would help.
 from __future__ import annotations
 
 import contextlib
-import json
 from collections.abc import Mapping, Sequence
 from functools import partial
 
@@ -36,15 +35,12 @@ from kvmha.policy.cluster_snapshot import parse_score
 from kvmha.policy.formats import format_duration
 from kvmha.policy.guest_performance import PerformanceCounters, measure_performance
 from kvmha.policy.migration_preflight import BACKUP
-from kvmha.record import plain
-from kvmha.remedy import about, advise, join, with_remedy, without_subject
-from kvmha.store.decoding import from_plain
+from kvmha.remedy import advise, join, with_remedy, without_subject
+from kvmha.store.blocks import BALANCE
+from kvmha.store.decoding import list_of
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import node_status, own_properties
-
-PROPERTY = "kvmha-balance"
-"""The property with the earlier moves, and the id of its block."""
 
 # Seconds of the first measurement; and of each of those that follow if it shows a shortage, and their number.
 GLANCE_S = 5.0
@@ -124,8 +120,8 @@ class Balance:
         result = None
         if not self.is_dry_run:
             # Before the move, so that one counts that fails, or whose command is killed.
-            text = json.dumps(plain(read_situation(context).remember(move)), separators=(",", ":"))
-            LiveCluster(self.host).edit(lambda root: own_properties.write(root, PROPERTY, {PROPERTY: text}))
+            text = BALANCE.render(read_situation(context).remember(move))
+            LiveCluster(self.host).edit(lambda root: own_properties.put(root, BALANCE, "", text))
             result = run_migration(context, guest, plan, self.reporter, compares_performance=False)
             self.reporter.move_over(result.move)
         self.moves.append((move, result))
@@ -210,14 +206,7 @@ def cluster_errors(context: MigrationContext) -> list[str]:
 
 def read_situation(context: MigrationContext) -> Situation:
     """Return the guests that run, and the earlier moves. Raises UserError if these cannot be parsed."""
-    try:
-        text = own_properties.read(context.records, PROPERTY).get(PROPERTY, "[]")
-        past = tuple(from_plain(Move, values) for values in json.loads(text))
-    except (ValueError, TypeError) as error:
-        raise UserError(
-            about(PROPERTY, f"cannot be parsed: {error}"),
-            "delete this history: " + advise(f"crm_attribute --delete --name {PROPERTY}"),
-        ) from None
+    past = BALANCE.find(own_properties.read(context.records, BALANCE), list_of(Move)) or ()
     results = node_status.operation_results(context.document.root)
     arrivals = {(each.resource, each.node): each.at for each in results if each.operation in ("start", "migrate_from")}
     guests = tuple(

@@ -17,6 +17,7 @@ from kvmha.policy.migration_preflight import PAUSED_FOR_ROOM
 from kvmha.remedy import about, advise
 from kvmha.resources.virtual_domain import definition, migration_parameters
 from kvmha.resources.virtual_domain.params import PARAMS
+from kvmha.store.blocks import DEFINITIONS
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.libvirt import Libvirt, LibvirtError
 from kvmha.tools.linux import proc_stat
@@ -163,7 +164,7 @@ class GuestResource:
         """Return the definition that the cluster keeps, or the file on this node; empty if it cannot be read."""
         try:
             if self.param("definition"):
-                properties = own_properties.read(self._context.records, guest_definitions.PROPERTY)
+                properties = own_properties.read(self._context.records, DEFINITIONS)
                 stored = guest_definitions.from_properties(properties).get(self.identity.name)
                 return stored.xml if stored is not None else ""
             return self.host.read_user_text(str(self.param("config")))

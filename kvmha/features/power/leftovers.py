@@ -13,7 +13,7 @@ from kvmha.features.power.shutdown import QUERY_TIMEOUT_S
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.members import query_members
-from kvmha.policy.shutdown import ATTRIBUTE
+from kvmha.store.attributes import SHUTTING_DOWN
 from kvmha.tools.pacemaker.cib import Element, shutdown_hold, ups_drain
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.systemd import systemctl
@@ -60,7 +60,7 @@ def _has_owner(host: Host, root: Element, status: ClusterStatus) -> bool:
         return False
     online = [node for node in status.nodes if node.is_online and not node.is_pending]
     held = shutdown_hold.list_held(root)
-    if any(ATTRIBUTE in node.attributes for node in online):
+    if any(SHUTTING_DOWN.place in node.attributes for node in online):
         return True
     # A node holds the guests also where it cannot write that attribute.
     if any(resource.name in held and resource.nodes and resource.is_managed for resource in status.resources):

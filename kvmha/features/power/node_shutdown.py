@@ -26,15 +26,15 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Nothing
 from kvmha.policy.package_updates import INSTALL_UNIT
 from kvmha.policy.replica import PRIMARY, Replica
-from kvmha.policy.shutdown import ATTRIBUTE, UpsState, cut_times, reserve_s
+from kvmha.policy.shutdown import UpsState, cut_times, reserve_s
 from kvmha.resources.drbd import held_mark, peer_data_store, replica_state
 from kvmha.resources.drbd.held_role import HeldRole
+from kvmha.store.attributes import SHUTTING_DOWN
 from kvmha.store.files import SHUTDOWN_REQUEST
 from kvmha.tools import drbd, nut
 from kvmha.tools.corosync import corosync_cpgtool
-from kvmha.tools.pacemaker import cib, node_clocks, promotion_constraints
+from kvmha.tools.pacemaker import cib, node_attributes, node_clocks, promotion_constraints
 from kvmha.tools.pacemaker.cib import shutdown_hold, ups_drain
-from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.systemd import systemctl
 
 INTERVAL_S = 1.0
@@ -238,7 +238,7 @@ class NodeShutdown:
         """Hold the guests before anything is waited for: those of a node that dies would start on another."""
         if self._live is not None and self._is_whole:
             with contextlib.suppress(CommandError):
-                Attribute.named(ATTRIBUTE).write(self._host, "true", timeout=QUERY_TIMEOUT_S)
+                node_attributes.write(self._host, SHUTTING_DOWN, "true", timeout=QUERY_TIMEOUT_S)
             self._hold({name: "" for wave in shutdown.plan_waves(self._live) for name in wave.guests})
 
     def _write_drain(self, root: cib.Element) -> None:

@@ -21,9 +21,10 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call, Nothing, query_protocol
 from kvmha.nodes.members import read_node_names
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy.shutdown import ATTRIBUTE, Wave, can_drain, predict_seconds, stop_waves
+from kvmha.policy.shutdown import Wave, can_drain, predict_seconds, stop_waves
 from kvmha.record import Record, plain
 from kvmha.remedy import about
+from kvmha.store.attributes import SHUTTING_DOWN
 from kvmha.store.files import SHUTDOWN_REQUEST
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
@@ -190,7 +191,7 @@ def tell_others(access: NodeAccess, request: ShutdownRequest) -> dict[str, int]:
 
 def service_argv(request: ShutdownRequest) -> tuple[str, ...]:
     """Return the command that starts a node's service unless it runs."""
-    leave = " ".join(crm_attribute.Attribute.named(ATTRIBUTE).write_argv(""))
+    leave = " ".join(crm_attribute.Attribute.named(SHUTTING_DOWN.place).write_argv(""))
     settings = (
         "--description=Shut this node down with its cluster",
         "--property=Restart=on-abnormal",
@@ -217,7 +218,7 @@ def query_configuration(host: Host) -> cib.Cib | None:
 
 def is_under_way(host: Host, status: ClusterStatus) -> bool:
     """Tell whether members are shutting the whole cluster down: they say so, and keep the hold from expiring."""
-    if not any(node.is_online and ATTRIBUTE in node.attributes for node in status.nodes):
+    if not any(node.is_online and SHUTTING_DOWN.place in node.attributes for node in status.nodes):
         return False
     try:
         return shutdown_hold.read_end(LiveCluster(host, timeout=QUERY_TIMEOUT_S).root) > host.wall_clock()

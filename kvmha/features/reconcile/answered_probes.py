@@ -8,6 +8,7 @@ from __future__ import annotations
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.ocf import state_file
 from kvmha.policy import service_check
+from kvmha.store.blocks import ANSWERED
 from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import Element, own_properties
 from kvmha.tools.qemu import qemu_process
@@ -15,10 +16,10 @@ from kvmha.tools.qemu import qemu_process
 
 def record_answers(context: MigrationContext) -> bool:
     """Record those of this node's guests; tell whether nothing is left to do. Raises CommandError, UserError."""
-    recorded = own_properties.read(context.records, service_check.ANSWERED_BLOCK)
+    recorded = own_properties.read(context.records, ANSWERED)
     guests = context.guests_on(context.here)
     answered = {
-        service_check.ANSWERED_PROPERTY + guest.name: digest
+        ANSWERED.name_of(guest.name): digest
         for guest in guests
         if (digest := _read_answered(guest)) and consent.may_act(context.document, context.status, guest.name)
     }
@@ -28,7 +29,7 @@ def record_answers(context: MigrationContext) -> bool:
     def edit(root: Element) -> None:
         # A guest may have been removed since; the change of the configuration starts the next run.
         if root.get("epoch") == context.document.root.get("epoch"):
-            own_properties.write(root, service_check.ANSWERED_BLOCK, {**recorded, **answered})
+            own_properties.write(root, ANSWERED, {**recorded, **answered})
 
     return context.edit_when_quiet(edit)
 

@@ -14,12 +14,12 @@ from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
 from kvmha.nodes.members import query_members
 from kvmha.storage import left_disks
+from kvmha.store.attributes import LOST_CONFIGURATION
 from kvmha.store.files import JOINED, OWN_CIB, SHARED_CIB
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import parse_lasting_disks
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import cib, node_attributes
 from kvmha.tools.pacemaker.cib import Document, guest_definitions
-from kvmha.tools.pacemaker.crm_attribute import Attribute
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
 from kvmha.tools.qemu import qemu_process
 
@@ -140,11 +140,11 @@ def publish_lost(context: MigrationContext) -> bool:
     """Tell all nodes what is missing of this node's configuration; tell whether that is done."""
     text = lost_configurations.make_attribute(context.host)
     node = context.status.node(context.here)
-    if node is None or node.attributes.get(lost_configurations.ATTRIBUTE, "") == text:
+    if node is None or LOST_CONFIGURATION.find(node.attributes) == text:
         return True
     if not LiveCluster(context.host).is_quiet():
         return False
-    Attribute.named(lost_configurations.ATTRIBUTE).write(context.host, text, timeout=TIMEOUT_S)
+    node_attributes.write(context.host, LOST_CONFIGURATION, text, timeout=TIMEOUT_S)
     return True
 
 

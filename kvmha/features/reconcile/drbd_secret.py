@@ -13,12 +13,10 @@ from kvmha.cluster.state.secret_files import CLUSTER_KEY
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
 from kvmha.resources.drbd import dual_primary
+from kvmha.store.attributes import DRBD_SECRET
 from kvmha.tools import drbd
 from kvmha.tools.drbd import shared_secret
-from kvmha.tools.pacemaker import attrd_updater
-
-ATTRIBUTE = "kvmha-drbd-secret"
-"""Private: READY or ON, and the secret's fingerprint."""
+from kvmha.tools.pacemaker import node_attributes
 
 READY = "ready"
 ON = "on"
@@ -35,11 +33,11 @@ def require_secret(context: MigrationContext, say: Callable[[str], None]) -> boo
     secret = shared_secret.derive(host.read_bytes(CLUSTER_KEY))
     ready, on = (f"{state}:{shared_secret.fingerprint(secret)}" for state in (READY, ON))
     # As they were before this node's word: so all nodes begin in the same turn of their timers.
-    states = attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}
+    states = node_attributes.of_all_nodes(host, DRBD_SECRET)
 
     def publish(state: str) -> None:
         if states.get(context.here, "") != state:
-            attrd_updater.write(host, ATTRIBUTE, state, timeout=TIMEOUT_S)
+            node_attributes.write(host, DRBD_SECRET, state)
 
     is_installed = shared_secret.read(host) == secret
     if not is_installed:

@@ -11,9 +11,8 @@ from kvmha.cluster.state import fence_trials
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile import causes
 from kvmha.features.reconcile.retries import Retries
-from kvmha.tools.pacemaker.crm_attribute import Attribute
-
-ATTRIBUTE = "kvmha-fencing-retry"
+from kvmha.store.attributes import FENCING_RETRY
+from kvmha.tools.pacemaker import node_attributes
 
 TIMEOUT_S = 20.0
 
@@ -34,4 +33,4 @@ def retry_fencings(context: MigrationContext, retries: Retries) -> None:
             if is_due:
                 retries.note_attempt(subject)
         if is_due:
-            Attribute.named(ATTRIBUTE).write(context.host, f"{context.host.wall_clock():.0f}", timeout=TIMEOUT_S)
+            node_attributes.write(context.host, FENCING_RETRY, f"{context.host.wall_clock():.0f}", timeout=TIMEOUT_S)

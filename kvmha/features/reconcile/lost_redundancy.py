@@ -20,6 +20,9 @@ NOTES = "watch-redundancy"
 ALERTS = {early_warnings.LINKS: "link-dead", early_warnings.CERTIFICATES: "certificate-ends"}
 
 
+QUERY_TIMEOUT_S = 5.0
+
+
 def report_redundancy(context: MigrationContext, cut_nodes: Collection[str], say: Callable[[str], None]) -> bool:
     """Tell whether nothing waits for the next run. Raises CommandError, OSError.
 
@@ -39,7 +42,7 @@ def report_redundancy(context: MigrationContext, cut_nodes: Collection[str], say
 
 
 def _find_dead_links(host: Host, online: Collection[str]) -> list[DeadLink]:
-    connections = corosync_cfgtool.query_connections(host, timeout=redundancy_reports.TIMEOUT_S)
+    connections = corosync_cfgtool.query_connections(host, timeout=QUERY_TIMEOUT_S)
     if all(connections.values()):
         return []
     try:

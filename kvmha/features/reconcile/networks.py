@@ -20,11 +20,11 @@ from kvmha.ocf import state_file
 from kvmha.policy import cut_networks
 from kvmha.policy.cut_networks import CutNetworks
 from kvmha.remedy import without_subject
+from kvmha.store.attributes import CUT_NETWORKS
 from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network import guest_networks, rtnetlink
-from kvmha.tools.pacemaker import consent
+from kvmha.tools.pacemaker import consent, node_attributes
 from kvmha.tools.pacemaker.cib import Element, editor, network_constraint, node_status
-from kvmha.tools.pacemaker.crm_attribute import Attribute
 
 TIMEOUT_S = 20.0
 
@@ -41,12 +41,12 @@ def publish_and_rank(context: MigrationContext, facts: Facts, say: Callable[[str
     here = context.here
     detached = put_ports_back(context, say)
     _compare_uplinks(context, _list_needed(context, facts))
-    before = node_status.transient_attributes(context.document.root).get(here, {}).get(cut_networks.ATTRIBUTE, "")
+    before = CUT_NETWORKS.find(node_status.transient_attributes(context.document.root).get(here, {}))
     reasons = _find_cut_networks(context, facts)
     reasons.update({cut_networks.name_ports(guest): error for guest, error in detached.items() if error})
     text = cut_networks.renew_report(before, reasons, now=host.wall_clock())
     if text != before:
-        Attribute.named(cut_networks.ATTRIBUTE).write(host, text, timeout=TIMEOUT_S)
+        node_attributes.write(host, CUT_NETWORKS, text, timeout=TIMEOUT_S)
         say("; ".join(reasons.values()) or "all networks of the guests have a working uplink on this node again")
     is_ranked = LiveCluster(host).edit_when_quiet(functools.partial(_rank_nodes, context, facts))
     _send_alerts(context, {**facts.cut_networks, here: cut_networks.parse_report(text)})

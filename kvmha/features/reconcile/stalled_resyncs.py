@@ -15,13 +15,14 @@ from kvmha.features.migration.context import MigrationContext
 from kvmha.ocf import state_file
 from kvmha.policy import resync_progress
 from kvmha.policy.replica import CONNECTED, STANDALONE, Replica
-from kvmha.policy.resync_progress import RECONNECT_S, STALL_S, STALLED_ATTRIBUTE
+from kvmha.policy.resync_progress import RECONNECT_S, STALL_S
 from kvmha.record import Record
 from kvmha.remedy import with_remedy
+from kvmha.store.attributes import STALLED_RESYNCS
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
 from kvmha.tools.drbd.resyncs import Resync
-from kvmha.tools.pacemaker import attrd_updater, consent
+from kvmha.tools.pacemaker import consent, node_attributes
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 
 ALERT = "resync-stalled"
@@ -128,7 +129,7 @@ class StalledResyncs:
     def _publish(self, stalled: Sequence[Resync]) -> None:
         value = " ".join(sorted({f"{each.resource}:{each.paused_by}" for each in stalled}))
         if value != state_file.read(self._host, *PUBLISHED_FILE).get("value", ""):
-            attrd_updater.write(self._host, STALLED_ATTRIBUTE, value, timeout=drbd.TIMEOUT)
+            node_attributes.write(self._host, STALLED_RESYNCS, value, timeout=drbd.TIMEOUT)
             state_file.write(self._host, *PUBLISHED_FILE, {"value": value})
 
 

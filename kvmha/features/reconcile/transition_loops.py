@@ -22,11 +22,11 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Iterable
 
-from kvmha.policy.holds import DEFERRED_START
 from kvmha.cluster.description import primary_role
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile.retries import Retries
 from kvmha.policy.formats import format_list
+from kvmha.policy.holds import DEFERRED_START
 from kvmha.policy.scheduler_plan import PlannedAction, list_stuck
 from kvmha.record import Record
 from kvmha.tools.pacemaker import consent, crm_simulate, node_clocks

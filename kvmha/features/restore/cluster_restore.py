@@ -24,6 +24,7 @@ from kvmha.policy import backup_records, site_pull
 from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, with_subject
+from kvmha.store.blocks import BACKUPS
 from kvmha.tools.pacemaker.cib import own_properties
 
 ALL = "all"
@@ -64,7 +65,7 @@ class ClusterRestore:
         storage.refuse_unready()
         guest_fields.parse_guest(storage.described, Guest(**{**defaults(GUEST), "name": ALL}), order.fields)
         self.cluster = live.properties.get("cluster-name", "")
-        tasks = backup_records.parse_upkeep(own_properties.read(live, backup_records.BLOCK))
+        tasks = backup_records.parse_upkeep(own_properties.read(live, BACKUPS))
         listed = repository.list_guests(tasks.first_at, storage.described)
         if not any(each.backup for each in listed):
             raise UserError(

@@ -40,10 +40,10 @@ from kvmha.policy.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
+from kvmha.store.blocks import BACKUPS, UPKEEP
 from kvmha.tools.domain import new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks, read_disk
 from kvmha.tools.domain.moved_definition import ANY_NETWORK, NO_NETWORK, list_networks
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, own_properties, site_records
 from kvmha.tools.qemu import qemu_nbd
 
@@ -175,7 +175,7 @@ class _NewGuest(PoolGuest):
                     name, "the cluster has another guest of that name (give --new NAME to restore under another name)"
                 )
             )
-        records, _proofs = backup_records.parse_records(own_properties.read(live.records, backup_records.BLOCK))
+        records, _proofs = backup_records.parse_records(own_properties.read(live.records, BACKUPS))
         record = records.get(name, BackupRecord())
         # A record without a node is that of a restore.
         if not is_one_of_all and (record.node or not record.at):
@@ -405,14 +405,12 @@ class _Restore:
 
 def _record_backup(last: Backup, now: float, root: Element) -> None:
     """Make a backup the last one that the cluster knows of its guest."""
-    values = dict(own_properties.read(cib.read_records(root), backup_records.BLOCK))
-    tasks = backup_records.parse_upkeep(values)
+    tasks = backup_records.parse_upkeep(own_properties.read(root, UPKEEP))
     # The first removal of old backups would be due at once, and lock out the restore of the other guests.
     tasks = tasks.replace(first_at=tasks.first_at or now, pruned_at=tasks.pruned_at or now)
     record = BackupRecord(at=last.at, id=last.id, is_frozen=last.is_frozen)
-    values[backup_records.UPKEEP] = backup_records.format_record(tasks)
-    values[backup_records.BACKUP + last.guest] = backup_records.format_record(record)
-    own_properties.write(root, backup_records.BLOCK, values)
+    own_properties.put(root, UPKEEP, "", backup_records.format_record(tasks))
+    own_properties.put(root, BACKUPS, last.guest, backup_records.format_record(record))
 
 
 def _without_places(fields: Iterable[str], places: Sequence[str]) -> tuple[str, ...]:

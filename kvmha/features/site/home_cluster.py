@@ -25,9 +25,9 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.claims import ClaimKind
 from kvmha.policy.site_messages import Arrival, HomeGuest
-from kvmha.policy.site_records import format_record
 from kvmha.policy.site_switch import Absence, Taken, Watch, format_twice, is_meant, is_over
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store.blocks import ABSENCES
 from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.pacemaker import absences, cib
 from kvmha.tools.pacemaker.cib import Document, Element, kept_stopped, own_properties, target_role
@@ -119,8 +119,7 @@ class HomeCluster:
             new = change(_read_absence(live, key), guest is not None and guest.is_held)
             stopped = ""
             new = new.replace(guest=new.guest or taken.guest, since=new.since or taken.since) if new.is_away else new
-            values = own_properties.read(live.records, absences.BLOCK)
-            own_properties.write(root, absences.BLOCK, {**values, absences.PREFIX + key: format_record(new)})
+            own_properties.put(root, ABSENCES, key, ABSENCES.render(new))
             if stops and guest is not None and not guest.is_held and not is_over(new, taken.turn):
                 stopped = self._keep_stopped(root, guest.guest)
             return new, stopped
@@ -142,7 +141,7 @@ class HomeCluster:
 
     def list_twice(self) -> list[Taken]:
         """Return the guests that are recorded as active at both sites."""
-        records = absences.parse_all(own_properties.read(LiveCluster(self.host).require().records, absences.BLOCK))
+        records = absences.parse_all(own_properties.read(LiveCluster(self.host).require().records, ABSENCES))
         return [Taken(guest=each.guest, uuid=key, turn=each.turn) for key, each in records.items() if each.is_twice]
 
     def record_twice(self, taken: Taken, *, is_twice: bool) -> None:
@@ -287,6 +286,6 @@ class HomeCluster:
 
 def _read_absence(live: Document, key: str) -> Absence:
     try:
-        return absences.parse_absence(own_properties.read(live.records, absences.BLOCK), key)
+        return absences.parse_absence(own_properties.read(live.records, ABSENCES), key)
     except ValueError as error:
         raise UserError(f"{error} (this entry is in the CIB; /var/lib/pacemaker/cib has earlier versions)") from None

@@ -16,11 +16,10 @@ from kvmha.nodes.lock import HeldError, try_to_hold
 from kvmha.policy import site_switch
 from kvmha.policy.claims import CHANGE
 from kvmha.policy.site_messages import TAKEN_GUESTS, TELL, Reply
-from kvmha.policy.site_records import format_record
-from kvmha.policy.site_switch import WATCH, Taken, Watch
+from kvmha.policy.site_switch import Taken, Watch
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
-from kvmha.store.files import SITE_WATCH_LOCK
+from kvmha.store.files import SITE_WATCH, SITE_WATCH_LOCK
 from kvmha.tools import ssh
 
 if TYPE_CHECKING:
@@ -48,7 +47,7 @@ def _write_watch(host: Host, watch: Watch, before: Watch | None) -> None:
         added = [taken for taken in now.taken if before is None or taken not in before.taken] if now else []
         watch = watch.replace(taken=site_switch.merge_taken(watch.taken, added))
         if watch != now:
-            host.write(WATCH, format_record(watch) + "\n")
+            SITE_WATCH.write(host, watch)
 
 
 def add_taken(host: Host, watch: Watch, taken: Iterable[Taken]) -> None:
@@ -78,7 +77,7 @@ def query_standby(host: Host, watch: Watch, say: Callable[[str], None], *, is_dr
             _write_watch(host, watch, before)
         except OSError as error:
             # The cluster and the other nodes can still stop the guests.
-            errors.append(f"{WATCH}: cannot be written: {error.strerror}")
+            errors.append(f"{SITE_WATCH.path}: cannot be written: {error.strerror}")
         if set(taken) - set(last.taken):
             Link(host, watch.standby, watch.home, watch.nodes, say).contact_all(TELL, timeout=TIMEOUT_S, taken=taken)
     has_twice = any(reply.has_twice for reply in replies)
@@ -151,7 +150,7 @@ def watch_once(host: Host, say: Callable[[str], None], *, is_dry_run: bool) -> W
         return watch_at_boot(host, say, is_dry_run=is_dry_run)
     if described is None or described.site is None or not described.site.standby:
         if described is not None and not is_dry_run:
-            host.remove(WATCH)
+            SITE_WATCH.remove(host)
         return WatchResult()
     from kvmha.features.site.home_cluster import HomeCluster
 

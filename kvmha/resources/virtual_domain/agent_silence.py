@@ -21,7 +21,6 @@ STATE_FILE = "VirtualDomain-agent-silence"
 """Exists while the agent is silent. Of the process ``pid``: ``since`` and ``seen``, the first and the last silence, by
 the node's own clock; ``outcome``. ``restarts`` outlives the process, for a node without a cluster."""
 
-RESTARTS_ATTRIBUTE = "kvmha-agent-restarts-"
 
 FAILED = "failed"
 GIVEN_UP = "given-up"
@@ -63,11 +62,12 @@ def judge_silence(agent: VirtualDomain, guest: GuestIdentity, pid: int, finding:
 def _decide(agent: VirtualDomain, guest: GuestIdentity, run: dict[str, str]) -> None:
     """Record whether the guest is restarted; if not, send an alert."""
     from kvmha.resources.virtual_domain import guest_alert, restart_count
+    from kvmha.store.attributes import AGENT_RESTARTS
 
     began = agent.host.wall_clock() - (agent.host.now() - float(run["since"]))
-    count = restart_count.read(agent, RESTARTS_ATTRIBUTE, run.get("restarts", ""), failed_at=began)
+    count = restart_count.read(agent, AGENT_RESTARTS, run.get("restarts", ""), failed_at=began)
     run["outcome"] = FAILED if count < MOST_RESTARTS else GIVEN_UP
-    run["restarts"] = restart_count.note(agent, RESTARTS_ATTRIBUTE, min(count + 1, MOST_RESTARTS))
+    run["restarts"] = restart_count.note(agent, AGENT_RESTARTS, min(count + 1, MOST_RESTARTS))
     if run["outcome"] == GIVEN_UP:
         sentence = f"its guest agent is silent after {MOST_RESTARTS} restarts, and the guest is not restarted again"
         guest_alert.send(agent, "service-down", f"{guest.label}: {sentence}")

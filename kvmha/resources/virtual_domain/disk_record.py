@@ -15,6 +15,7 @@ from kvmha.policy.disk_places import OWN, SHARED, DiskRecord
 from kvmha.resources.virtual_domain.cluster_definition import query_stored
 from kvmha.storage import left_disks
 from kvmha.storage.places import read_places_within
+from kvmha.store.blocks import PLACES
 from kvmha.tools.pacemaker import cluster_mounts, crm_attribute
 
 TYPE_CHECKING = False
@@ -57,7 +58,7 @@ def list_own_disks(agent: VirtualDomain, definition: Definition) -> list[str]:
 
 
 def _find_lost_record(definition: Definition, key: str) -> DiskRecord | None:
-    lost = definition.node_copy.lost_records.get(disk_places.BLOCK, {}) if definition.node_copy else {}
+    lost = definition.node_copy.lost_records.get(PLACES.place, {}) if definition.node_copy else {}
     return disk_places.parse_record(lost.get(disk_places.property_name(key), ""))
 
 
@@ -109,4 +110,4 @@ def _write(agent: VirtualDomain, key: str, places: dict[str, str], record: DiskR
     if is_new or (OWN in places.values() and new != record):
         name = disk_places.property_name(key)
         limit = min(LIMIT_S, agent.time_left() / 4)
-        crm_attribute.write_property(agent.host, disk_places.BLOCK, name, disk_places.format_record(new), timeout=limit)
+        crm_attribute.write_property(agent.host, PLACES.place, name, PLACES.render(new), timeout=limit)

@@ -18,8 +18,9 @@ from kvmha.resources.virtual_domain import guest_alert, peer_check, restart_coun
 from kvmha.resources.virtual_domain.storage_faults import ALERT_INTERVAL_S, FULL, LOST
 from kvmha.storage import disk_probe, full_storage
 from kvmha.storage.disks import find_written_disks
+from kvmha.store.attributes import STORAGE_FAULT, STORAGE_RESTARTS
 from kvmha.tools.libvirt import LibvirtError
-from kvmha.tools.pacemaker import attrd_updater
+from kvmha.tools.pacemaker import node_attributes
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -37,9 +38,6 @@ the fault; ``failed_at``, the ``status_at`` of the pause that was counted as a r
 SHORT_PAUSE = "storage-error"
 """The kind of the alert about a fault that was over before a monitor saw it."""
 
-# With the guest's name, private attributes of the nodes: the state file while /run is full, and the restarts.
-RECORD_ATTRIBUTE = "kvmha-storage-fault-"
-RESTARTS_ATTRIBUTE = "kvmha-storage-restarts-"
 
 LEFT_ALONE = (guest_state.RUNNING, guest_state.DEGRADED)
 """Values of on_ioerror by which nothing is done."""
@@ -132,10 +130,10 @@ class IoErrorMonitor:
         # Several monitors may meet one pause, and a probe is followed by one of them.
         if agent.env.interval and record.get("failed_at") != self._read_status_time():
             count = restart_count.read(
-                agent, RESTARTS_ATTRIBUTE, record.get("restarts", ""), failed_at=self._host.wall_clock()
+                agent, STORAGE_RESTARTS, record.get("restarts", ""), failed_at=self._host.wall_clock()
             )
             is_useless = not is_readable_elsewhere and self._are_enough(count)
-            record["restarts"] = restart_count.note(agent, RESTARTS_ATTRIBUTE, count if is_useless else count + 1)
+            record["restarts"] = restart_count.note(agent, STORAGE_RESTARTS, count if is_useless else count + 1)
             if is_useless:
                 return self._hold(LOST, f"still fails after {count} restarts")
             record["failed_at"] = self._read_status_time()
@@ -154,10 +152,9 @@ class IoErrorMonitor:
         """Return the state file, or what was written later in its place."""
         instance = self._agent.env.instance
         stored = state_file.read(self._host, STATE_FILE, instance)
-        values = None
+        values = {}
         if self._agent.env.interval:
-            with contextlib.suppress(CommandError):
-                values = attrd_updater.query_all(self._host, RECORD_ATTRIBUTE + instance, timeout=self._answer_s())
+            values = node_attributes.try_of_all_nodes(self._host, STORAGE_FAULT.of(instance), timeout=self._answer_s())
         spare = dict(parse_qsl(values.get(peer_check.own_name(self._agent), ""))) if values else {}
         return max(stored, spare, key=lambda record: float(record.get("stored", "-inf")))
 
@@ -169,7 +166,7 @@ class IoErrorMonitor:
         except OSError:
             with contextlib.suppress(CommandError):
                 text = urlencode(self._record)
-                attrd_updater.write(self._host, RECORD_ATTRIBUTE + instance, text, timeout=self._answer_s())
+                node_attributes.write(self._host, STORAGE_FAULT.of(instance), text, timeout=self._answer_s())
 
     def _answer_s(self) -> float:
         return storage_faults.answer_s(self._agent)

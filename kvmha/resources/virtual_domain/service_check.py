@@ -146,9 +146,10 @@ class ServiceCheck:
         """Return why the probe itself may be wrong; nothing if it has answered on any node."""
         if self._has_answered_here():
             return ""
+        from kvmha.store.blocks import ANSWERED
         from kvmha.tools.pacemaker import crm_attribute
 
-        name = service_check.ANSWERED_PROPERTY + self._agent.env.instance
+        name = ANSWERED.name_of(self._agent.env.instance)
         try:
             recorded = crm_attribute.read_property(self._host, name, timeout=self._answer_s())
         except CommandError:
@@ -231,11 +232,12 @@ class ServiceCheck:
     def _decide(self, detail: str) -> None:
         """Record whether the guest is restarted; if not, send an alert."""
         from kvmha.resources.virtual_domain import guest_alert, restart_count
+        from kvmha.store.attributes import SERVICE_RESTARTS
 
         most = service_check.MOST_RESTARTS
         own_note = self._run.get("restarts", "")
         began = float(self._run["began"])
-        count = restart_count.read(self._agent, service_check.RESTARTS_ATTRIBUTE, own_note, failed_at=began)
+        count = restart_count.read(self._agent, SERVICE_RESTARTS, own_note, failed_at=began)
         self._run["outcome"] = FAILED if count < most else GIVEN_UP
         self._note_restarts(min(count + 1, most))
         if self._run["outcome"] == GIVEN_UP:
@@ -244,8 +246,9 @@ class ServiceCheck:
 
     def _note_restarts(self, count: int) -> None:
         from kvmha.resources.virtual_domain import restart_count
+        from kvmha.store.attributes import SERVICE_RESTARTS
 
-        self._run["restarts"] = restart_count.note(self._agent, service_check.RESTARTS_ATTRIBUTE, count)
+        self._run["restarts"] = restart_count.note(self._agent, SERVICE_RESTARTS, count)
 
     def _answer_s(self) -> float:
         return max(min(ANSWER_S, self._agent.time_left() / 3), 0.1)

@@ -9,8 +9,8 @@ from __future__ import annotations
 from kvmha.host import CommandError
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.site_records import parse_record
-from kvmha.policy.site_switch import WATCH, Watch, is_meant, is_over
+from kvmha.policy.site_switch import Watch, is_meant, is_over
+from kvmha.store.files import SITE_WATCH
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -22,12 +22,12 @@ QUERY_LIMIT = 10.0
 
 def refuse_taken(agent: VirtualDomain, guest: GuestIdentity) -> None:
     """Raise OcfError if the standby has the guest, as far as this node has heard."""
-    if not agent.host.exists(WATCH):
+    if not SITE_WATCH.exists(agent.host):
         return
     from kvmha.tools.pacemaker import absences
 
     try:
-        watch = parse_record(Watch, WATCH, agent.host.read(WATCH))
+        watch = SITE_WATCH.parse(agent.host.read(SITE_WATCH.path), Watch)
     except (OSError, ValueError) as error:
         agent.report.log(
             f"{guest.name}: started without knowing what the standby site has taken: {error}", warning=True

@@ -17,6 +17,7 @@ import functools
 from kvmha.host import CommandError
 from kvmha.storage import guest_user
 from kvmha.storage.disks import find_disks, find_drbd_minor, find_written_disks
+from kvmha.store.blocks import GENIDS
 from kvmha.tools.domain import error_policy
 from kvmha.tools.libvirt import qemu_conf
 from kvmha.tools.qemu import qemu_img
@@ -67,7 +68,7 @@ def _renew_genid(agent: VirtualDomain, xml: str) -> str:
     from kvmha.tools.domain import moved_definition
     from kvmha.tools.pacemaker import crm_attribute
 
-    name = moved_definition.name_genid_property(moved_definition.read_genid(xml))
+    name = GENIDS.name_of(moved_definition.read_genid(xml).lower())
     try:
         genid = crm_attribute.read_property(agent.host, name, timeout=min(LIMIT, agent.time_left() / 4))
     except CommandError as error:

@@ -17,7 +17,8 @@ from kvmha.host import CommandError, CommandTimeout, Host
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy.guest_state import WAIT_FILE
-from kvmha.policy.start_order import WAIT_ATTRIBUTE, WAIT_LIMIT_S
+from kvmha.policy.start_order import WAIT_LIMIT_S
+from kvmha.store.attributes import START_WAIT
 from kvmha.tools.libvirt import import_binding
 from kvmha.tools.pacemaker import attrd_updater
 from kvmha.tools.qemu import qemu_process
@@ -183,7 +184,7 @@ class StartWait:
     def _publish(self, value: str) -> bool:
         """Tell kvmha status of the wait, and return whether that has worked; nothing else depends on it."""
         with contextlib.suppress(CommandError):
-            attrd_updater.write(self._host, WAIT_ATTRIBUTE + self._name, value, timeout=self._step_s())
+            attrd_updater.write(self._host, START_WAIT.of(self._name).place, value, timeout=self._step_s())
             return True
         return False
 

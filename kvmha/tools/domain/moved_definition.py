@@ -23,9 +23,6 @@ from kvmha.tools.domain.interfaces import SOURCE_ATTRIBUTES
 ANY_NETWORK = "*"
 NO_NETWORK = "none"
 
-GENIDS = "kvmha-genids"
-"""The block of properties with the generation ids that restores have renewed, where the definition is a user's own."""
-
 
 def name_network(card: Element) -> str:
     """Return the bridge, network or link of the host that a card is plugged into; empty for other kinds."""
@@ -86,11 +83,6 @@ def with_own_disks(xml: str) -> str:
 def read_genid(xml: str) -> str:
     """Return a definition's fixed generation id; empty if it has none."""
     return (parse_tree(xml).findtext("genid") or "").strip()
-
-
-def name_genid_property(genid: str) -> str:
-    """Return the name of the property in GENIDS whose value a start uses in the place of this generation id."""
-    return f"kvmha-genid-{genid.lower()}"
 
 
 def with_genid(xml: str, genid: str) -> str:

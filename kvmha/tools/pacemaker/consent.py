@@ -7,13 +7,14 @@ from __future__ import annotations
 
 from kvmha.policy.formats import format_list
 from kvmha.policy.power_agents import POWER_ON_ALERT
+from kvmha.store.blocks import APPLIED, DESCRIPTION
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Document
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus
 
 AGENT_PREFIX = "ocf:kvmha:"
 
-SETUP_PROPERTIES = ("kvmha-description", "kvmha-applied")
+SETUP_PROPERTIES = (DESCRIPTION.place, APPLIED.place)
 """What shows that a configuration is made from a cluster.yaml; one that was only rendered has just POWER_ON_ALERT."""
 
 

@@ -58,11 +58,6 @@ def is_no_cluster(error: CommandError) -> bool:
     return done is not None and done.rc == NO_CLUSTER
 
 
-def set_node_attribute_argv(node: str, name: str, value: str) -> tuple[str, ...]:
-    """Return the command that sets a permanent attribute of a node."""
-    return (PROGRAM, "--node", node, "--name", name, "--update", value)
-
-
 def standby_argv(node: str, *, is_on: bool) -> tuple[str, ...]:
     """Return the command that puts a node into standby, or ends that (crm_attribute(8))."""
     return (PROGRAM, "--node", node, "--name", "standby", *(("--update", "on") if is_on else ("--delete",)))

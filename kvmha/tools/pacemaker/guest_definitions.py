@@ -1,8 +1,7 @@
 """The guests' definitions that the cluster keeps: all of them in one packed property of Pacemaker's configuration.
 
 Every node has them on its disk, a node that joins gets them before anything starts there, and a definition changes in
-one transaction with the guest's resource. They are packed together because a message between Pacemaker's daemons is
-limited to 128 KiB before 3.0.1: packed one by one, some 120 guests would exceed it.
+one transaction with the guest's resource.
 
 Agents read them too, so this module needs no library.
 """
@@ -11,27 +10,20 @@ from __future__ import annotations
 
 from kvmha.record import Record, plain
 from kvmha.remedy import advise, with_remedy
+from kvmha.store.blocks import DEFINITIONS, PASSWORDS
+from kvmha.store.row import NewerFormat, Unreadable
+from kvmha.tools.pacemaker.block_query import query_block
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from typing import Any
 
     from kvmha.host import Host
 
-PROPERTY = "kvmha-guests"
-"""The property, and the id of its block: a block of its own, so that pcs and crmsh leave it alone."""
-
-PASSWORD_PREFIX = "passwd-"
-"""Before a guest's name: the property with its VNC and SPICE passwords. Cluster reports mask properties of such names,
-and cannot look into packed ones."""
 
 AGENT = "VirtualDomain"
 """How the author of a change begins that an agent made: disks had moved while the guest ran."""
-
-FORMAT = 1
-
-NO_SUCH_OBJECT = 105
-"""The exit code of cibadmin for an XPath that nothing matches (CRM_EX_NOSUCH in Pacemaker's results.h)."""
 
 
 class DefinitionsError(Exception):
@@ -59,69 +51,42 @@ class StoredDefinition(Record):
 
 def to_properties(definitions: Mapping[str, StoredDefinition]) -> dict[str, str]:
     """Return the properties that hold these definitions, by name of the guest's domain."""
-    import base64
-    import json
-    import zlib
-
     guests = {
         name: {key: value for key, value in plain(definition).items() if key != "passwords"}
         for name, definition in definitions.items()
     }
-    text = json.dumps({"format": FORMAT, "guests": guests}, separators=(",", ":"), sort_keys=True)
     passwords = {
-        f"{PASSWORD_PREFIX}{name}": json.dumps(dict(definition.passwords), separators=(",", ":"), sort_keys=True)
+        PASSWORDS.name_of(name): PASSWORDS.render(dict(definition.passwords))
         for name, definition in sorted(definitions.items())
         if definition.passwords
     }
-    return {PROPERTY: base64.b64encode(zlib.compress(text.encode(), 9)).decode(), **passwords}
+    return {DEFINITIONS.place: DEFINITIONS.render({"guests": guests}), **passwords}
 
 
 def from_properties(properties: Mapping[str, str]) -> dict[str, StoredDefinition]:
     """Return the definitions by name of the guest's domain; none without the property. Raises DefinitionsError."""
-    if PROPERTY not in properties:
-        return {}
-    import base64
-    import json
-    import zlib
 
-    try:
-        content = json.loads(zlib.decompress(base64.b64decode(properties[PROPERTY], validate=True)))
-        if content["format"] > FORMAT:
-            raise DefinitionsError("written by a newer kvmha (upgrade kvmha on this node)")
+    def decode(content: Mapping[str, Any]) -> dict[str, StoredDefinition]:
         return {
             name: StoredDefinition(
                 **{key: value for key, value in values.items() if key in StoredDefinition._fields},
-                passwords=json.loads(properties.get(f"{PASSWORD_PREFIX}{name}", "{}")),
+                passwords=PASSWORDS.find(properties, dict, name) or {},
             )
             for name, values in content["guests"].items()
         }
-    except (ValueError, KeyError, TypeError, AttributeError, zlib.error):
-        raise DamagedError(
-            with_remedy(f"the property {PROPERTY} is damaged", advise("kvmha guest undo --all", "restores it"))
-        ) from None
+
+    try:
+        return DEFINITIONS.find(properties, decode) or {}
+    except NewerFormat as error:
+        raise DefinitionsError(error.problem) from None
+    except Unreadable:
+        remedy = advise("kvmha guest undo --all", "restores it")
+        raise DamagedError(with_remedy(f"the property {DEFINITIONS.place} is damaged", remedy)) from None
 
 
 def query(host: Host, *, timeout: float) -> dict[str, StoredDefinition]:
     """Return the definitions that this node's copy of the configuration has. Raises CommandError, DefinitionsError."""
-    path = f"//cluster_property_set[@id='{PROPERTY}']"
-    done = host.run("cibadmin", "--query", "--xpath", path, timeout=timeout, ok=(0, NO_SUCH_OBJECT))
-    return from_properties(_parse_block(done.out)) if done.rc == 0 else {}
-
-
-def _parse_block(xml: str) -> dict[str, str]:
-    """Return the names and values of a block of properties."""
-    from xml.parsers import expat
-
-    values: dict[str, str] = {}
-
-    def start(tag: str, attributes: dict[str, str]) -> None:
-        if tag == "nvpair":
-            values[attributes.get("name", "")] = attributes.get("value", "")
-
-    parser = expat.ParserCreate()
-    parser.StartElementHandler = start
     try:
-        parser.Parse(xml, True)
-    except expat.ExpatError as error:
-        raise DefinitionsError(f"cibadmin printed no XML: {error}") from None
-    return values
+        return from_properties(query_block(host, DEFINITIONS, timeout=timeout))
+    except ValueError as error:
+        raise DefinitionsError(str(error)) from None

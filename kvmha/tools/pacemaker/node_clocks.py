@@ -13,12 +13,9 @@ from collections.abc import Mapping
 
 from kvmha.host import Host
 from kvmha.record import Record
+from kvmha.store.attributes import CLOCK
 from kvmha.store.files import CLOCKS
-from kvmha.tools.pacemaker import attrd_updater
-
-ATTRIBUTE = "kvmha-clock"
-
-TIMEOUT_S = 5.0
+from kvmha.tools.pacemaker import node_attributes
 
 TOLERANCE_S = 10.0
 
@@ -55,7 +52,7 @@ class Comparison(Record):
 def compare(host: Host, here: str) -> None:
     """Read the others' times, and publish this node's if anybody needs it anew. Raises CommandError, OSError."""
     before = _read(host)
-    texts = attrd_updater.query_all(host, ATTRIBUTE, timeout=TIMEOUT_S) or {}
+    texts = node_attributes.of_all_nodes(host, CLOCK)
     readings = {node: reading for node, text in texts.items() if node != here and (reading := _parse(text))}
     now, uptime = host.wall_clock(), host.now()
     zero = before.own.zero if abs(now - uptime - before.own.zero) < JUMP_S else round(now - uptime)
@@ -71,7 +68,7 @@ def compare(host: Host, here: str) -> None:
     is_current = is_same and here in texts and now // RENEW_S == before.own.at // RENEW_S
     own = Reading(zero=zero, at=before.own.at if is_current else int(now), ahead=ahead)
     if _format(own) != texts.get(here):
-        attrd_updater.write(host, ATTRIBUTE, _format(own), timeout=TIMEOUT_S)
+        node_attributes.write(host, CLOCK, _format(own))
     after = Comparison(own=own, readings=readings, bounds=bounds, zeros=zeros)
     if after != before:
         CLOCKS.write(host, after)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.features.reconcile.drbd_secret import ATTRIBUTE
+from kvmha.store.attributes import DRBD_SECRET
 from kvmha.tools.drbd.shared_secret import MARK, PATH
 from tests.lab.drbd.pair import RESOURCE
 
@@ -17,7 +17,7 @@ set -e
 sed -i '/{MARK}$/d' {PATH}
 chmod 644 {PATH}
 drbdadm adjust {RESOURCE}
-attrd_updater --private --name {ATTRIBUTE} --delete
+attrd_updater --private --name {DRBD_SECRET.place} --delete
 """
 
 

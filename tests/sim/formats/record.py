@@ -13,6 +13,7 @@ from pathlib import Path
 
 from kvmha.firmware import copies
 from kvmha.policy import firmware_copies
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.sim import clusters, invariants, pair, sites
@@ -66,8 +67,8 @@ def store_firmware(process):
     uuid = make_uuid("db1")
     copies.LocalCopies(host, uuid).add(7, FIRMWARE)
     record = firmware_copies.FirmwareRecord(uuid=uuid, generation=7, copies={"n1": 7, "n2": 7})
-    values = {firmware_copies.property_name("db1"): firmware_copies.format_record(record)}
-    cib.apply_edit(host, lambda root: own_properties.write(root, firmware_copies.BLOCK, values))
+    values = {blocks.FIRMWARE.name_of("db1"): blocks.FIRMWARE.render(record)}
+    cib.apply_edit(host, lambda root: own_properties.write(root, blocks.FIRMWARE, values))
 
 
 def use_sites(number):

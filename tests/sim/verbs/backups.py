@@ -8,6 +8,7 @@ import json
 from kvmha.actions.backup_store import catalog
 from kvmha.policy import backup_records
 from kvmha.policy.disk_pieces import piece_index, piece_size
+from kvmha.store import blocks
 from kvmha.tools import restic
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
@@ -122,7 +123,7 @@ def is_pruned(world):
 
 def is_verified(world):
     (partition,) = invariants.find_partitions(world)
-    properties = own_properties.read(cib.parse(partition.cib.text), backup_records.BLOCK)
+    properties = own_properties.read(cib.parse(partition.cib.text), blocks.BACKUPS)
     return backup_records.parse_upkeep(properties).verified_parts > 0
 
 

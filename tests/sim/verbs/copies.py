@@ -6,6 +6,7 @@ import os
 
 from kvmha.actions.sandbox import copy_group
 from kvmha.policy import backup_records
+from kvmha.store import blocks
 from kvmha.store.files import COPY_SOCKETS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
@@ -32,7 +33,7 @@ def check_no_copy(world):
 
 def is_proven(world):
     (partition,) = invariants.find_partitions(world)
-    properties = own_properties.read(cib.parse(partition.cib.text), backup_records.BLOCK)
+    properties = own_properties.read(cib.parse(partition.cib.text), blocks.BACKUPS)
     proof = backup_records.parse_records(properties)[1].get("web1")
     return bool(proof and proof.has_passed)
 

@@ -11,11 +11,12 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.cluster import check
-from kvmha.cluster.state import node_facts, node_report
+from kvmha.cluster.state import node_facts
 from kvmha.host import Completed, Host
 from kvmha.policy import start_files
 from kvmha.policy.node_facts import NodeFacts
 from kvmha.record import plain
+from kvmha.store.attributes import NODE_FACTS, START_FILES
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import cib, stonith_admin
@@ -271,14 +272,14 @@ class Publishing(Node):
         self.written: list[str] = []
 
     def run(self, *argv, **more) -> Completed:
-        if node_report.ATTRIBUTE in argv:
+        if NODE_FACTS.place in argv:
             return Completed(argv=argv, rc=0, out="", err="")
-        if argv[:5] == Attribute.named(start_files.ATTRIBUTE).write_argv("x")[:5]:
+        if argv[:5] == Attribute.named(START_FILES.place).write_argv("x")[:5]:
             self.written.append(argv[-1])
             # As attrd does.
             state = '<node_state id="2" uname="n2"><transient_attributes id="2"><instance_attributes id="a">{}'
             state += "</instance_attributes></transient_attributes></node_state>"
-            pair = f'<nvpair id="f" name="{start_files.ATTRIBUTE}" value={quoteattr(argv[-1])}/>'
+            pair = f'<nvpair id="f" name="{START_FILES.place}" value={quoteattr(argv[-1])}/>'
             text = (EXAMPLES / "three/cib.xml").read_text()
             self.commands[cib.query_argv()] = re.sub(
                 r"<status>.*</status>|<status/>", lambda _: f"<status>{state.format(pair)}</status>", text, flags=re.S

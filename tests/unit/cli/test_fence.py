@@ -10,7 +10,7 @@ from kvmha.cli.main import main
 from kvmha.features.drill import preparation
 from kvmha.features.drill.runner import DrillRunner
 from kvmha.policy.drill_gates import Gate
-from kvmha.policy.fencing_proof import ATTRIBUTE
+from kvmha.store.attributes import FENCE_TRIALS
 from kvmha.tools.fencing import fence_agent
 from kvmha.tools.pacemaker import crm_mon
 from tests.unit.cli.drill.test_run import asked
@@ -56,13 +56,13 @@ def test_what_was_tried_is_kept_and_what_was_not_is_not_said_to_be_proven(two, c
     }  # fmt: skip
     assert "Permission denied" in told["not_asked"]["n2"]
     assert list(two.kept) == ["n1"]
-    assert list(two.kept["n1"]) == [ATTRIBUTE]
+    assert list(two.kept["n1"]) == [FENCE_TRIALS.place]
     assert PASSWORD not in str(two.kept)
 
 
 def test_what_another_node_has_kept_counts(two, capsys):
     assert main(["fence", "prove", "--here"], two) == 0
-    two.kept["n2"] = {ATTRIBUTE: '[["f1","n1",%d,"on",[0.2],""]]'.replace('"', "&quot;") % two.clock}
+    two.kept["n2"] = {FENCE_TRIALS.place: '[["f1","n1",%d,"on",[0.2],""]]'.replace('"', "&quot;") % two.clock}
     capsys.readouterr()
     assert main(["fence", "prove", "--show"], two) == 0
     assert "all 2 paths answered" in capsys.readouterr().out

@@ -8,6 +8,7 @@ import pytest
 
 from kvmha.cluster.description import cluster_yaml, render, stored_description
 from kvmha.record import plain
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, guest_definitions, own_properties
 from kvmha.tools.pacemaker.cib.configuration_items import is_same_value
@@ -174,7 +175,7 @@ def test_what_was_changed_by_hand_is_set_back(guest_cluster):
 
 def test_what_can_be_stored_nowhere_is_refused(guest_cluster, capsys):
     set_up(guest_cluster, HEAD + GUESTS)
-    own_properties.write(guest_cluster.root, stored_description.PROPERTY, {})
+    own_properties.write(guest_cluster.root, blocks.DESCRIPTION, {})
     assert run(guest_cluster, "set", "one", "recovery_limit=90", "priority=7") == 2
     assert "one: recovery_limit: not stored: no cluster.yaml was applied" in capsys.readouterr().err
 

@@ -11,6 +11,7 @@ from kvmha.firmware import copies, paths, state
 from kvmha.firmware.state import FirmwareError, GuestFirmware
 from kvmha.host import CommandTimeout
 from kvmha.policy import firmware_copies
+from kvmha.store import blocks
 from kvmha.store.files import FIRMWARE_COPIES
 from kvmha.tools.libvirt.node_files import Folder
 from tests.fakes import HANGS, FakeHost
@@ -86,7 +87,7 @@ class ScriptedHosts:
 
     @property
     def record(self):
-        return firmware_copies.parse_record(self.properties["kvmha-firmware-web1"])
+        return blocks.FIRMWARE.load(self.properties["kvmha-firmware-web1"], firmware_copies.FirmwareRecord)
 
 
 @pytest.fixture

@@ -11,10 +11,7 @@ from kvmha.policy import backup_plan
 from kvmha.policy.backup_plan import BackupSettings, ClusterBackups, GuestBackupSettings
 from kvmha.policy.backup_records import (
     ANSWERS,
-    BACKUP,
     FAILED,
-    PROOF,
-    RUNNING,
     BackupRecord,
     ProofRecord,
     format_record,
@@ -120,10 +117,10 @@ def test_no_backup_begins_where_the_cluster_has_other_work(snapshot, obstacle):
 
 
 def test_a_running_backup_is_not_begun_again_and_vanishes_with_its_node():
-    running = changed_node(attributes={f"{RUNNING}web1": str(int(NOW - 100))})
+    running = changed_node(attributes={"kvmha-backup-web1": str(int(NOW - 100))})
     assert state(running).running_since == NOW - 100
     assert backup_plan.choose_due(running, "n1", now=NOW) == ()
-    lost = changed_node(attributes={f"{RUNNING}web1": str(int(NOW - 100))}, is_online=False)
+    lost = changed_node(attributes={"kvmha-backup-web1": str(int(NOW - 100))}, is_online=False)
     assert state(lost).running_since is None
 
 
@@ -298,7 +295,7 @@ def test_the_longest_unproven_backup_is_proven_first():
 def test_what_is_written_is_read_back():
     backup = BackupRecord(at=NOW, id="ab12", node="n1", seconds=12.5, is_frozen=True, failed_at=NOW, failure='"é"')
     proof = ProofRecord(at=NOW, id="ab12", state=ANSWERS, seconds=14.0)
-    texts = {f"{BACKUP}web1": format_record(backup), f"{PROOF}web1": format_record(proof)}
+    texts = {"kvmha-backup-web1": format_record(backup), "kvmha-proof-web1": format_record(proof)}
     assert all(text.isascii() for text in texts.values())
     assert parse_records(texts) == ({"web1": backup}, {"web1": proof})
 
@@ -307,7 +304,7 @@ def test_what_is_written_is_read_back():
     "text", ["", "{}", "[]", "null", '{"version":2,"at":1}', '{"version":1,"at":"x"}', '{"version":1,"at":null}']
 )
 def test_a_record_that_is_none_says_nothing(text):
-    assert parse_records({f"{BACKUP}web1": text, f"{PROOF}web1": text, "other": text}) == ({}, {})
+    assert parse_records({"kvmha-backup-web1": text, "kvmha-proof-web1": text, "other": text}) == ({}, {})
 
 
 def test_two_nodes_never_choose_one_guest():

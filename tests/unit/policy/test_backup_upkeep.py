@@ -6,10 +6,12 @@ import pytest
 
 from kvmha.policy import backup_upkeep
 from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-from kvmha.policy.backup_records import RUNNING, UPKEEP, BackupRecord, UpkeepRecord, format_record, parse_upkeep
+from kvmha.policy.backup_records import BackupRecord, UpkeepRecord, format_record, parse_upkeep
 from kvmha.policy.backup_upkeep import COPY, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.units import DAY_S
+from kvmha.store import blocks
+from kvmha.store.attributes import RUNNING_BACKUP
 
 NOW = 1_800_000_000.0
 """08:00 UTC."""
@@ -79,10 +81,10 @@ def test_the_first_usable_node_does_it_while_nobody_makes_a_backup():
     quiet = ClusterSnapshot(is_quorate=True, nodes=nodes)
     assert backup_upkeep.choose_node(quiet) == "n2"
     assert backup_upkeep.choose_node(quiet.replace(is_quorate=False)) == ""
-    busy = quiet.replace(nodes=(*nodes[:2], Node(name="n3", attributes={f"{RUNNING}web1": "1"})))
+    busy = quiet.replace(nodes=(*nodes[:2], Node(name="n3", attributes={f"{RUNNING_BACKUP.place}web1": "1"})))
     assert backup_upkeep.choose_node(busy) == ""
 
 
 def test_what_is_written_is_read_back():
-    assert parse_upkeep({UPKEEP: format_record(DONE)}) == DONE
-    assert parse_upkeep({}) == parse_upkeep({UPKEEP: "{}"}) == UpkeepRecord()
+    assert parse_upkeep({blocks.UPKEEP.name: format_record(DONE)}) == DONE
+    assert parse_upkeep({}) == parse_upkeep({blocks.UPKEEP.name: "{}"}) == UpkeepRecord()

@@ -8,6 +8,7 @@ import pytest
 
 from kvmha.policy import fencing_proof
 from kvmha.policy.fencing_proof import FAILED, FRESH_S, OFF, ON, FencePath, FenceTrial
+from kvmha.store.attributes import FENCE_TRIALS
 from tests import policy_invariants
 
 NOW = 1_800_000_000.0
@@ -60,8 +61,8 @@ def test_what_is_written_is_read_back():
     text = fencing_proof.format_trials(made[:1])
     assert fencing_proof.parse_trials("n2", text) == made[:1]
     attributes = {
-        "n2": {fencing_proof.ATTRIBUTE: text},
-        "n1": {fencing_proof.ATTRIBUTE: fencing_proof.format_trials(made[1:])},
+        "n2": {FENCE_TRIALS.place: text},
+        "n1": {FENCE_TRIALS.place: fencing_proof.format_trials(made[1:])},
     }
     assert set(fencing_proof.parse_node_trials(attributes)) == set(made)
 

@@ -6,7 +6,8 @@ import pytest
 
 from kvmha.policy import level_tests
 from kvmha.policy.fencing_proof import FencePath
-from kvmha.policy.level_tests import ATTRIBUTE, BEGUN, FAILED, PASSED, LevelTest
+from kvmha.policy.level_tests import BEGUN, FAILED, PASSED, LevelTest
+from kvmha.store.attributes import LEVEL_TESTS
 
 STRIPS = LevelTest(
     target="n2", tester="n1", options={"a": "1a", "b": "1b"}, at=100, result=PASSED, ended_at=160, off_s={"a": 1.5}
@@ -21,7 +22,7 @@ VERSION_1 = (
 
 def test_the_stored_form_stays_readable():
     assert level_tests.format_tests([STRIPS]) == VERSION_1
-    assert level_tests.parse_tests("n2", {ATTRIBUTE: VERSION_1}) == (STRIPS,)
+    assert level_tests.parse_tests("n2", {LEVEL_TESTS.place: VERSION_1}) == (STRIPS,)
 
 
 @pytest.mark.parametrize(
@@ -29,7 +30,7 @@ def test_the_stored_form_stays_readable():
     ["", "[]", "7", '{"version":1,"tests":[3]}', VERSION_1.replace(":1,", ":2,"), VERSION_1.replace("passed", "fine")],
 )
 def test_what_cannot_be_read_proves_nothing(text):
-    assert level_tests.parse_tests("n2", {ATTRIBUTE: text}) == ()
+    assert level_tests.parse_tests("n2", {LEVEL_TESTS.place: text}) == ()
 
 
 def test_a_beginning_keeps_the_last_result_and_a_result_replaces_both():

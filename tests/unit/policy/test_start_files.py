@@ -9,6 +9,7 @@ import pytest
 from kvmha.policy import start_files
 from kvmha.policy.start_files import format_report, parse_node_reports, parse_report, renew_report
 from kvmha.policy.units import HOUR_S
+from kvmha.store.attributes import START_FILES
 
 NOW = 1_800_000_000.0
 MISSING = {"web1": (), "cloud": ("/iso/seed.iso",)}
@@ -52,7 +53,7 @@ def test_a_report_counts_for_a_day(age, is_known):
 )  # fmt: skip
 def test_another_text_says_nothing(text):
     assert parse_report(text, now=NOW) is None
-    assert parse_node_reports({"n1": {start_files.ATTRIBUTE: text}, "n2": {}}, now=NOW) == {}
+    assert parse_node_reports({"n1": {START_FILES.place: text}, "n2": {}}, now=NOW) == {}
 
 
 def test_many_files_are_counted():

@@ -10,7 +10,7 @@ from kvmha.ocf.agent import OcfError
 from kvmha.resources.virtual_domain import disk_record
 from kvmha.storage import left_disks
 from kvmha.store.files import LEFT_DISKS
-from kvmha.tools.pacemaker import guest_definitions
+from kvmha.tools.pacemaker import attrd_updater, guest_definitions
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from tests.fakes import HANGS, FakeHost
 
@@ -62,8 +62,8 @@ def test_a_file_that_hangs_is_not_replaced_and_the_new_mark_is_published(monkeyp
     host = FakeHost()
     host.files[LEFT_DISKS.path] = HANGS
     published = []
-    monkeypatch.setattr(left_disks.attrd_updater, "query_all", lambda *_, **__: {})
-    monkeypatch.setattr(left_disks.attrd_updater, "write", lambda _host, name, *_, **__: published.append(name))
+    monkeypatch.setattr(attrd_updater, "query_all", lambda *_, **__: {})
+    monkeypatch.setattr(attrd_updater, "write", lambda _host, name, *_, **__: published.append(name))
     marks = left_disks.compare(BEFORE, AFTER)
     assert left_disks.keep(host, marks) == marks
-    assert (host.files[LEFT_DISKS.path], published) == (HANGS, [left_disks.ATTRIBUTE])
+    assert (host.files[LEFT_DISKS.path], published) == (HANGS, ["kvmha-left-disks"])

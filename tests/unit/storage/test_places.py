@@ -13,11 +13,11 @@ from kvmha.policy.disk_places import (
     DiskRecord,
     describe_unshared,
     find_other_disks,
-    format_record,
     parse_record,
 )
 from kvmha.resources.virtual_domain import VirtualDomain, disk_record
 from kvmha.storage import places
+from kvmha.store import blocks
 from kvmha.tools.block.block_device import BLOCK, BY_NUMBER
 from kvmha.tools.linux import mountinfo
 from kvmha.tools.pacemaker import cluster_mounts
@@ -136,7 +136,7 @@ def test_a_guest_whose_volume_was_copied_in_its_migration_is_recorded_on_the_tar
     host.files["/etc/web1.xml"] = xml.encode()
     host.commands["cibadmin", "--query", "--scope", "configuration"] = "<configuration/>"
     before = DiskRecord(nodes=("n1",), places={path: "the volume group a"})
-    mocker.patch.object(disk_record.crm_attribute, "read_property", return_value=format_record(before))
+    mocker.patch.object(disk_record.crm_attribute, "read_property", return_value=blocks.PLACES.render(before))
     write = mocker.patch.object(disk_record.crm_attribute, "write_property")
     params = {"config": "/etc/web1.xml", "migrate_options": "--copy-storage-all"}
     env = OcfEnv(action="migrate_from", params=params, instance="web1", meta={"on_node_uuid": "2"}, timeout=60.0)

@@ -16,7 +16,6 @@ from kvmha.remedy import about
 from kvmha.storage import disk_switch
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, pool_disks
 
 POLL_S = 0.5
@@ -92,7 +91,7 @@ def switch(guest: GuestDisks, disk: PoolDisk, planned: GuestChange) -> None:
 
     def store(root: Element) -> None:
         refuse_new_actions(root, guest.name, watch)
-        if not pool_disks.read(cib.read_records(root)).get(disk.name, disk.replace(work_size=0)).work_size:
+        if not pool_disks.read(root).get(disk.name, disk.replace(work_size=0)).work_size:
             raise UserError(
                 about(
                     guest.name,

@@ -1,22 +1,15 @@
 """Remember what was applied last: a digest of every field, kept in the configuration itself.
 
-The digests tell a change by hand from a change of the description. They are one property of the cluster that Pacemaker
-ignores (``kvmha.tools.pacemaker.cib.own_properties``).
+The digests tell a change by hand from a change of the description.
 """
 
 from __future__ import annotations
 
-import base64
-import binascii
-import json
-import zlib
 from collections.abc import Collection, Iterable, Mapping
 
+from kvmha.store.blocks import APPLIED
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, configuration_items, own_properties
-
-PROPERTY = "kvmha-applied"
-"""The property, and the id of its block."""
 
 DIGEST_LENGTH = 6
 
@@ -33,12 +26,11 @@ def digest(value: str) -> str:
 
 def read(live: cib.Cib) -> Digests:
     """Return what was applied last; nothing if nothing was, or if the property is damaged."""
-    text = own_properties.read(live, PROPERTY).get(PROPERTY, "")
-    try:
-        digests = json.loads(zlib.decompress(base64.b64decode(text, validate=True)))
-        return {str(item): {str(key): str(value) for key, value in fields.items()} for item, fields in digests.items()}
-    except (ValueError, AttributeError, binascii.Error, zlib.error):
-        return {}
+    return APPLIED.find(own_properties.read(live, APPLIED), _decode) or {}
+
+
+def _decode(digests: Digests) -> Digests:
+    return {str(item): {str(key): str(value) for key, value in fields.items()} for item, fields in digests.items()}
 
 
 def follow(root: Element, before: cib.Cib, names: Iterable[str], only: Collection[str] = ()) -> None:
@@ -66,5 +58,4 @@ def follow(root: Element, before: cib.Cib, names: Iterable[str], only: Collectio
 
 def write(root: Element, digests: Mapping[str, Mapping[str, str]]) -> None:
     """Write digests into a configuration, in place of the old ones."""
-    compressed = zlib.compress(json.dumps(digests, separators=(",", ":"), sort_keys=True).encode(), 9)
-    own_properties.write(root, PROPERTY, {PROPERTY: base64.b64encode(compressed).decode()})
+    own_properties.put(root, APPLIED, "", APPLIED.render(digests))

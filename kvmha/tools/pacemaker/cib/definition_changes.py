@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
 from kvmha.record import plain
+from kvmha.store.blocks import DEFINITIONS
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.cib import Element, applied_digests, own_properties
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
@@ -28,7 +29,7 @@ FIELD = "definition"
 def read(live: cib.Cib) -> dict[str, StoredDefinition]:
     """Return the definitions that a cluster keeps, by domain. Raises UserError if they are damaged."""
     try:
-        return guest_definitions.from_properties(own_properties.read(live, guest_definitions.PROPERTY))
+        return guest_definitions.from_properties(own_properties.read(live, DEFINITIONS))
     except guest_definitions.DefinitionsError as error:
         raise UserError(f"the guests' definitions: {error}") from None
 

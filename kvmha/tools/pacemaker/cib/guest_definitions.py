@@ -6,16 +6,15 @@ from collections.abc import Mapping
 
 from kvmha.errors import UserError
 from kvmha.host import Host
+from kvmha.store.blocks import DEFINITIONS
 from kvmha.tools.pacemaker import cib, guest_definitions
-from kvmha.tools.pacemaker.cib import Element, editor, named_disks, own_properties
+from kvmha.tools.pacemaker.cib import Element, named_disks, own_properties
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError, StoredDefinition
 
 
 def read(root: Element) -> dict[str, StoredDefinition]:
     """Return the definitions by name of the guest's domain. Raises DefinitionsError."""
-    block = editor.find_element(root, guest_definitions.PROPERTY)
-    pairs = () if block is None else block.iterchildren("nvpair")
-    return guest_definitions.from_properties({pair.get("name", ""): pair.get("value", "") for pair in pairs})
+    return guest_definitions.from_properties(own_properties.read(root, DEFINITIONS))
 
 
 def write(root: Element, definitions: Mapping[str, StoredDefinition]) -> None:
@@ -24,9 +23,7 @@ def write(root: Element, definitions: Mapping[str, StoredDefinition]) -> None:
     Raises DefinitionsError if those are damaged, and UserError for one that names a disk which is being deleted.
     """
     before = read(root)
-    own_properties.write(
-        root, guest_definitions.PROPERTY, guest_definitions.to_properties(definitions) if definitions else {}
-    )
+    own_properties.write(root, DEFINITIONS, guest_definitions.to_properties(definitions) if definitions else {})
     named_disks.keep(root, before, definitions)
 
 

@@ -9,8 +9,8 @@ from kvmha.errors import UserError
 from kvmha.policy.pool_users import is_named
 from kvmha.policy.pools import DELETING
 from kvmha.remedy import about, advise
+from kvmha.store.blocks import DISKS
 from kvmha.tools.domain import parse_identity
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, editor, pool_disks
 
 if TYPE_CHECKING:
@@ -22,10 +22,10 @@ def keep(root: Element, before: Mapping[str, StoredDefinition], after: Mapping[s
 
     Raises UserError for one that is being deleted.
     """
-    if editor.find_element(root, pool_disks.BLOCK) is None:
+    if editor.find_element(root, DISKS.place) is None:
         return
     try:
-        disks = pool_disks.read(cib.read_records(root))
+        disks = pool_disks.read(root)
     except UserError:
         # Nothing is deleted while a record cannot be read, and an agent has to store a definition all the same.
         return

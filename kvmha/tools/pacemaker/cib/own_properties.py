@@ -1,28 +1,26 @@
-"""Properties that only kvmha reads, each kind in a block of its own: Pacemaker ignores them, pcs and crmsh keep them.
-
-What stands there is the same for all nodes, and is written in one transaction with what it describes. A file would be
-missing on the other nodes, and could be older than the configuration after an interruption.
-"""
+"""Read and write kvmha's blocks of cluster properties; ``store.blocks`` lists them."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
 
-from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import Element, editor
-
-AGENT_BLOCKS = ("kvmha-firmware", "kvmha-places")
-"""Agents find their properties there by an id that is the name."""
+from kvmha.store import blocks
+from kvmha.store.blocks import Block
+from kvmha.tools.pacemaker.cib import Cib, Element, editor
 
 
-def read(live: cib.Cib, block: str) -> Mapping[str, str]:
-    """Return the names and values of a block; none if it is not there."""
-    return next((properties.values for properties in live.property_sets if properties.id == block), {})
+def read(live: Cib | Element, row: Block) -> Mapping[str, str]:
+    """Return the names and values of a row's block; none if it is not there."""
+    if isinstance(live, Cib):
+        return next((properties.values for properties in live.property_sets if properties.id == row.place), {})
+    pairs = live.iterfind(f"configuration/crm_config/*[@id='{row.place}']/nvpair")
+    return {pair.get("name", ""): pair.get("value", "") for pair in pairs}
 
 
-def write(root: Element, block: str, values: Mapping[str, str]) -> None:
-    """Write a block into a configuration, in place of its old values; without any, the block is removed."""
+def write(root: Element, row: Block, values: Mapping[str, str]) -> None:
+    """Write a row's whole block, in place of its old values; without any, the block is removed."""
+    block = row.place
     section = editor.find_or_add_section(root, "crm_config")
     element = editor.find_element(root, block)
     if element is None:
@@ -36,63 +34,43 @@ def write(root: Element, block: str, values: Mapping[str, str]) -> None:
         return
     for name, value in values.items():
         # The block's id and its first property often have one name, and ids occur once.
-        identifier = f"{block}-record" if name == block else f"{block}-{name}"
+        identifier = name if row.is_agents else f"{block}-record" if name == block else f"{block}-{name}"
         # The name of a domain may have any letters.
         identifier = re.sub(r"[^\w.:-]", lambda letter: f"_{ord(letter[0]):x}", identifier, flags=re.ASCII)
         element.append(root.makeelement("nvpair", {"id": identifier, "name": name, "value": value}))
 
 
+def put(root: Element, row: Block, key: str, text: str) -> None:
+    """Write one property; an empty text removes it."""
+    values = read(root, row)
+    if values.get(row.name_of(key), "") != text:
+        write(root, row, {name: each for name, each in {**values, row.name_of(key): text}.items() if each})
+
+
+def rename(root: Element, row: Block, old: str, new: str) -> None:
+    """Give a property another key, if it is there; one with the new key goes in any case."""
+    put(root, row, new, read(root, row).get(row.name_of(old), ""))
+    put(root, row, old, "")
+
+
 def put_back(root: Element, lost: Mapping[str, Mapping[str, str]]) -> None:
-    """Write lost blocks again. What has been written since counts more."""
+    """Write lost blocks again, given by their ids. What has been written since counts more."""
+    rows = {row.place: row for row in blocks.ALL}
     for block, values in lost.items():
-        newer = _read_pairs(root, block)
+        row = rows.get(block, Block(place=block, content="of a later kvmha"))
+        newer = read(root, row)
         # A block with a property of its own name is one record.
         if block not in newer:
-            write(root, block, {**values, **newer})
-            if block in AGENT_BLOCKS:
-                for pair in editor.require_element(root, block):
-                    pair.set("id", pair.get("name", ""))
+            write(root, row, {**values, **newer})
 
 
-def read_notes(live: cib.Cib, block: str, node: str) -> set[str]:
-    """Return the words that a block has for a node: what that has yet to delete."""
-    return set(read(live, block).get(f"{block}-{node}", "").split())
+def read_notes(live: Cib | Element, row: Block, node: str) -> set[str]:
+    """Return the words that a row has for a node: what that has yet to delete."""
+    return set(read(live, row).get(row.name_of(node), "").split())
 
 
 def change_notes(
-    root: Element, block: str, node: str, *, added: Collection[str] = (), done: Collection[str] = ()
+    root: Element, row: Block, node: str, *, added: Collection[str] = (), done: Collection[str] = ()
 ) -> None:
-    """Change the words that a block has for a node."""
-    name = f"{block}-{node}"
-    values = _read_pairs(root, block)
-    values[name] = " ".join(sorted({*values.get(name, "").split(), *added} - {*done}))
-    write(root, block, {key: text for key, text in values.items() if text})
-
-
-def remove(root: Element, block: str, name: str) -> None:
-    """Remove one property of a block, if it is there."""
-    element = editor.find_element(root, block)
-    if element is not None:
-        for pair in list(element):
-            if pair.get("name") == name:
-                editor.remove(pair)
-
-
-def rename(root: Element, block: str, old: str, new: str) -> None:
-    """Give a property another name, if it is there; one of the new name goes in any case."""
-    remove(root, block, new)
-    element = editor.find_element(root, block)
-    if element is not None:
-        for pair in element:
-            if pair.get("name") == old:
-                # Agents find theirs by an id that is its name.
-                pair.set("id", editor.unused_id(root, pair.get("id", "").removesuffix(old) + new))
-                pair.set("name", new)
-
-
-def _read_pairs(root: Element, block: str) -> dict[str, str]:
-    """Return the names and values of a block; nothing if the CIB lacks it."""
-    element = editor.find_element(root, block)
-    if element is None:
-        return {}
-    return {pair.get("name", ""): pair.get("value", "") for pair in element}
+    """Change the words that a row has for a node."""
+    put(root, row, node, " ".join(sorted({*read_notes(root, row, node), *added} - {*done})))

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 from kvmha.policy import site_records
 from kvmha.policy.site import SiteState
+from kvmha.store.blocks import REPLICAS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, own_properties
-
-BLOCK = "kvmha-site"
 
 
 def read(live: cib.Cib) -> SiteState:
     """Return the records. Raises ValueError for one that cannot be read."""
-    return site_records.parse_state(own_properties.read(live, BLOCK))
+    return site_records.parse_state(own_properties.read(live, REPLICAS))
 
 
 def write(root: Element, state: SiteState) -> None:
     """Write the records into a configuration, in place of the old ones."""
-    own_properties.write(root, BLOCK, site_records.format_state(state))
+    own_properties.write(root, REPLICAS, site_records.format_state(state))

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING
 
 from kvmha.policy import backup_records
 from kvmha.policy.backup_records import BackupRecord
-from kvmha.tools.pacemaker.cib import Element, editor, node_status
+from kvmha.store.blocks import BACKUPS
+from kvmha.tools.pacemaker.cib import Element, node_status, own_properties
 
 if TYPE_CHECKING:
     from kvmha.policy.backup_plan import BackupSettings
@@ -37,13 +38,9 @@ def list_unchanged(root: Element, settings: BackupSettings, backups: Mapping[str
 
 def mark_changed(root: Element, guest: str) -> None:
     """Have a guest's last backup no longer count as what its disks hold."""
-    name = backup_records.BACKUP + guest
-    block = editor.find_element(root, backup_records.BLOCK)
-    for pair in () if block is None else block:
-        if pair.get("name") == name:
-            record = backup_records.parse_records({name: pair.get("value", "")})[0].get(guest)
-            if record is not None and record.stopped_as:
-                pair.set("value", backup_records.format_record(record.replace(stopped_as=())))
+    record = BACKUPS.find(own_properties.read(root, BACKUPS), BackupRecord, guest)
+    if record is not None and record.stopped_as:
+        own_properties.put(root, BACKUPS, guest, backup_records.format_record(record.replace(stopped_as=())))
 
 
 def _digest(value: object) -> str:

@@ -9,10 +9,8 @@ from collections.abc import Collection
 
 from kvmha.policy.booleans import is_true
 from kvmha.record import Record
+from kvmha.store.attributes import UPS_STANDBY
 from kvmha.tools.pacemaker.cib import Element, editor
-
-STANDBY_MARK = "kvmha-ups-standby"
-"""A permanent attribute of the node, with the time: its standby ends when it is back."""
 
 COLD_PREFIX = "kvmha-cold-"
 """What the id of a guest's block of meta attributes begins with; its score makes it count before the guest's own."""
@@ -32,7 +30,7 @@ class ColdMove(Record):
 def mark_standby(root: Element, node: str, *, now: float, is_on: bool) -> None:
     """Note that the standby of a node is kvmha's; with ``is_on``, put it into standby too."""
     if node not in read_marks(root):
-        _set_attribute(root, node, STANDBY_MARK, str(int(now)))
+        _set_attribute(root, node, UPS_STANDBY.place, str(int(now)))
     if is_on and not is_true(_read_attributes(root).get(node, {}).get("standby", "")):
         _set_attribute(root, node, "standby", "on")
 
@@ -40,14 +38,14 @@ def mark_standby(root: Element, node: str, *, now: float, is_on: bool) -> None:
 def read_marks(root: Element) -> dict[str, float]:
     """Return the nodes with that note, and its time."""
     nodes = _read_attributes(root)
-    return {node: _parse_time(values[STANDBY_MARK]) for node, values in nodes.items() if STANDBY_MARK in values}
+    return {node: _parse_time(text) for node, values in nodes.items() if (text := UPS_STANDBY.find(values))}
 
 
 def end_standby(root: Element, node: str) -> None:
     """End the standby of a node if it is kvmha's."""
     if node in read_marks(root):
         _set_attribute(root, node, "standby", None)
-        _set_attribute(root, node, STANDBY_MARK, None)
+        _set_attribute(root, node, UPS_STANDBY.place, None)
 
 
 def move_cold(root: Element, guests: Collection[str], node: str, *, now: float) -> None:

@@ -9,6 +9,7 @@ import pytest
 from kvmha.errors import UserError
 from kvmha.host import CommandTimeout
 from kvmha.policy import pools
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties, pool_disks
 from tests.fakes import FakeHost
@@ -16,7 +17,7 @@ from tests.unit.cluster.description.test_pools import DISK
 
 EMPTY = "<cib><configuration><crm_config/><nodes/><resources/><constraints/></configuration><status/></cib>"
 
-DAMAGED = "this entry of the CIB cannot be parsed"
+DAMAGED = "damaged: .*copy the entry back"
 
 FORMAT_1 = (
     '{"format":1,"name":"web1-vda","id":"0123456789ab","pool":"fast","kind":"drbd","size":1073741824,"guest":"web1",'
@@ -27,7 +28,7 @@ FORMAT_1 = (
 
 def read(text):
     root = cib.load(EMPTY).copy_tree()
-    own_properties.write(root, pool_disks.BLOCK, {"kvmha-disk-web1-vda": text})
+    own_properties.write(root, blocks.DISKS, {"kvmha-disk-web1-vda": text})
     return pool_disks.read(cib.read_records(root))
 
 
@@ -39,7 +40,7 @@ def test_records_are_written_and_removed_one_by_one():
     assert pool_disks.read(cib.read_records(root)) == {"web1-vda": DISK, "db-vda": other}
     for name in ("web1-vda", "db-vda"):
         pool_disks.remove(root, name)
-    assert [block.get("id") for block in root.iter("cluster_property_set")] == [pool_disks.DELETED_MINOR]
+    assert [block.get("id") for block in root.iter("cluster_property_set")] == [blocks.DELETED_MINOR.place]
     assert pool_disks.read_highest_deleted(cib.read_records(root)) == DISK.minor
 
 

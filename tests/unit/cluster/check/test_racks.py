@@ -19,6 +19,7 @@ from kvmha.features.power import missing_nodes
 from kvmha.policy import failover, fencing_proof, level_tests, power_agents, survivor
 from kvmha.policy.cluster_snapshot import GUEST, Resource
 from kvmha.policy.failover import FailureEvent
+from kvmha.store.attributes import FENCE_TRIALS, LEVEL_TESTS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, fence_delay
 
@@ -258,7 +259,7 @@ def slow_controllers() -> Rack:
         trial = fencing_proof.FenceTrial(
             device=f"redfish-{target}", target=target, node=node, at=1, state="on", seconds=(12.5,), start_s=0.5
         )
-        rack.set(node, fencing_proof.ATTRIBUTE, fencing_proof.format_trials([trial]))
+        rack.set(node, FENCE_TRIALS.place, fencing_proof.format_trials([trial]))
     return rack
 
 
@@ -268,7 +269,7 @@ def record_cycle(rack: Rack, node: str, seconds: float) -> Rack:
     test = level_tests.LevelTest(
         target=node, tester="n0", options=options, at=1, result=level_tests.PASSED, off_s={name: seconds}
     )
-    return rack.set(node, level_tests.ATTRIBUTE, level_tests.format_tests([test]))
+    return rack.set(node, LEVEL_TESTS.place, level_tests.format_tests([test]))
 
 
 def timeout_findings(rack: Rack):

@@ -8,6 +8,7 @@ from kvmha.cli.main import main
 from kvmha.cluster.description import cluster_yaml, configuration, guest_sizes
 from kvmha.errors import UserError
 from kvmha.host import CommandTimeout
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from tests.fakes import FakeHost
@@ -31,7 +32,7 @@ XML = """\
 <disk type='block' device='disk'><source dev='/dev/drbd/by-res/logs/0'/><target dev='vdb'/></disk>
 <disk type='block' device='disk'><source dev='/dev/drbd7'/><target dev='vdc'/></disk></devices></domain>"""
 
-QUERY = ("cibadmin", "--query", "--xpath", f"//cluster_property_set[@id='{guest_definitions.PROPERTY}']")
+QUERY = ("cibadmin", "--query", "--xpath", f"//cluster_property_set[@id='{blocks.DEFINITIONS.place}']")
 
 
 def node(fields="", **definitions):

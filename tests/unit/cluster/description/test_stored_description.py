@@ -6,6 +6,7 @@ import pytest
 
 from kvmha.cluster.description import cluster_yaml, description_text, stored_description
 from kvmha.errors import UserError
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties
 
@@ -98,13 +99,14 @@ def test_a_copy_without_its_passwords_is_not_applied():
 def test_none_and_a_damaged_one_are_told_apart():
     assert stored_description.read(cib.parse("<cib><configuration/></cib>")) is None
     root = cib.parse_tree("<cib><configuration/></cib>")
-    own_properties.write(root, stored_description.PROPERTY, {stored_description.PROPERTY: "damaged"})
+    own_properties.write(root, blocks.DESCRIPTION, {blocks.DESCRIPTION.place: "damaged"})
     with pytest.raises(UserError, match="the description applied last: damaged"):
         stored_description.read(cib.parse(cib.format_tree(root)))
 
 
 def test_one_of_a_newer_version_is_left_alone(monkeypatch):
-    newer = stored()
-    monkeypatch.setattr(stored_description, "FORMAT", 0)
+    with monkeypatch.context() as patch:
+        patch.setattr(stored_description, "DESCRIPTION", blocks.DESCRIPTION.replace(format=2))
+        newer = stored()
     with pytest.raises(UserError, match="written by a newer kvmha"):
         stored_description.read(newer)

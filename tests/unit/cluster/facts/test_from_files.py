@@ -10,6 +10,7 @@ from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.facts.records import definition_path
 from kvmha.policy import start_files
 from kvmha.policy.node_facts import GuestDefinition, NodeFacts
+from kvmha.store.attributes import START_FILES
 
 PATH = "/etc/kvmha/guests/web1.xml"
 LACKING = NodeFacts(node="n2", definitions=(GuestDefinition(path=PATH, missing=("/srv/web1.img",)),))
@@ -59,7 +60,7 @@ UNREADABLE = (GuestDefinition(path=PATH, error="Permission denied"),)
 def reporting(*nodes, at=NOW, missing=("/srv/seed.iso",), guest="web1"):
     """Return the state of nodes that report what the guest lacks there."""
     report = quoteattr(start_files.format_report({guest: missing}, at=at))
-    states = "".join(STATE.format(node=node, name=start_files.ATTRIBUTE, report=report) for node in nodes)
+    states = "".join(STATE.format(node=node, name=START_FILES.place, report=report) for node in nodes)
     return f"<status>{states}</status>"
 
 

@@ -14,6 +14,7 @@ from kvmha.cluster.state.constraints import ConstraintReader, expression_holds
 from kvmha.cluster.state.dependencies import Dependencies
 from kvmha.policy import fencing_proof, placement
 from kvmha.policy.cluster_snapshot import INFINITY, MEMBER, REMOTE, ClusterSnapshot, add_scores, parse_score
+from kvmha.store.attributes import FENCE_TRIALS
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib.node_status import OperationResult
 
@@ -213,7 +214,7 @@ def test_trials_of_before_the_start_was_measured_are_read():
 
 def usual_of(f1_history, attribute=""):
     text = CIB.format(resources=FENCED, constraints="").replace("<lrm_resources>", f"<lrm_resources>{f1_history}")
-    block = f'<instance_attributes id="a2"><nvpair id="a2f" name="{fencing_proof.ATTRIBUTE}" value=%s/>'
+    block = f'<instance_attributes id="a2"><nvpair id="a2f" name="{FENCE_TRIALS.place}" value=%s/>'
     text = text.replace('uname="n2"/>', f'uname="n2">{block % quoteattr(attribute)}</instance_attributes></node>')
     return (
         build_snapshot(facts_from_files(cib=text), cib.parse_tree(text), None, source="test", at=None)

@@ -7,7 +7,7 @@ import pytest
 from kvmha.features.power import node_shutdown, shutdown
 from kvmha.features.power.node_shutdown import NodeShutdown
 from kvmha.host import CommandTimeout
-from kvmha.policy.shutdown import ATTRIBUTE
+from kvmha.store.attributes import SHUTTING_DOWN
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, crm_mon, promotion_constraints
 from kvmha.tools.pacemaker.crm_attribute import Attribute
@@ -38,7 +38,7 @@ class Node(FakeHost):
         for argv in (STOP, REMOVE_BAN, systemctl.POWER_OFF, ("corosync-cpgtool", "-n"), ("corosync-quorumtool", "-s")):
             self.commands[argv] = ""
         self.commands["systemctl", "stop", "--no-block", "kvmha-*.timer"] = ""
-        self.commands[Attribute.named(ATTRIBUTE).write_argv("true")] = ""
+        self.commands[Attribute.named(SHUTTING_DOWN.place).write_argv("true")] = ""
         for unit in ("pacemaker", node_shutdown.INSTALL_UNIT):
             self.commands[systemctl.is_active_argv(unit)] = "inactive"
         self.commands[crm_mon.ARGV] = STATUS

@@ -11,6 +11,7 @@ from kvmha.policy.resync_progress import RECONNECT_S, STALL_S
 from kvmha.remedy import remedies_of
 from kvmha.tools import drbd
 from kvmha.tools.drbd import resyncs
+from kvmha.tools.pacemaker import attrd_updater
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 from tests.fakes import FakeHost
 
@@ -62,7 +63,7 @@ def host(mocker):
     host.context = mocker.Mock(host=host, here="n2", **{"records.primitives.return_value": [primitive]})
     host.may_act = mocker.patch.object(stalled_resyncs.consent, "may_act", return_value=True)
     host.tell = mocker.patch.object(alert, "tell")
-    mocker.patch.object(stalled_resyncs.attrd_updater, "write")
+    mocker.patch.object(attrd_updater, "write")
     mocker.patch.object(resyncs, "has_order", return_value=False)
     mocker.patch.object(resync_order, "_list_receiving", side_effect=lambda _context: resyncs.query(host))
     return host

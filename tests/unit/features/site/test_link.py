@@ -13,10 +13,9 @@ from kvmha.features.site.link import COMMAND, Link, refuse_alive
 from kvmha.policy import site_messages as messages
 from kvmha.policy.site import SiteSettings
 from kvmha.policy.site_messages import Reply, Request, format_message, parse_message
-from kvmha.policy.site_records import format_record
-from kvmha.policy.site_switch import WATCH, Taken, Watch
+from kvmha.policy.site_switch import Taken, Watch
 from kvmha.remedy import advise, remedies_of
-from kvmha.store.files import SITE_YAML
+from kvmha.store.files import SITE_WATCH, SITE_YAML
 from kvmha.tools import ssh
 from tests.fakes import FakeHost
 
@@ -114,7 +113,7 @@ def test_at_a_boot_news_go_to_the_other_nodes_and_silence_changes_nothing():
     host = FakeHost()
     other = FakeHost()
     for each in (host, other):
-        each.write(WATCH, format_record(Watch(home="demo", standby="lyon", hosts=("b1",), nodes=("n2",))))
+        each.write(SITE_WATCH.path, SITE_WATCH.render(Watch(home="demo", standby="lyon", hosts=("b1",), nodes=("n2",))))
     told = format_message(Request(question=messages.TELL, sender="lyon", receiver="demo", taken=(WEB1,)))
     script(host, "n2", lambda: format_message(answer.answer(other, told, print)), messages.TELL, taken=(WEB1,))
     for result, expected in ((Reply(site="lyon", taken=(WEB1,)), (WEB1,)), (OFF, (WEB1,)), (Reply(site="lyon"), ())):

@@ -12,7 +12,8 @@ from kvmha.host import CommandError
 from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node, Resource
 from kvmha.policy.site import Replica, SiteState
 from kvmha.policy.site_switch import Taken
-from kvmha.tools.pacemaker import absences, cib
+from kvmha.store import blocks
+from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties, site_records
 from kvmha.tools.pacemaker.cib_names import CIB_FILE
 from tests.fakes import FakeHost
@@ -32,7 +33,7 @@ def damaged(mocker):
     """Return a home with db1 and web1, of which db1 has a damaged record."""
     host = WritableCib(CLUSTER.replace("<resources>", f"<resources>{WEB1}"))
     stored_description.write(host.root, DESCRIPTION + "site: {standby: lyon, hosts: [b1]}\n")
-    own_properties.write(host.root, absences.BLOCK, {f"{absences.PREFIX}db1": "{"})
+    own_properties.write(host.root, blocks.ABSENCES, {f"{blocks.ABSENCES.name}db1": "{"})
     mocker.patch.object(home_cluster, "read_definition", return_value="")
     mocker.patch.object(home_cluster.alert, "tell")
     mocker.patch.object(home, "keep_aside")
@@ -45,7 +46,7 @@ def test_a_damaged_record_holds_up_no_other_guest_and_a_fresh_answer_stops_its_o
     (error,) = watch.follow_answer(damaged, TAKEN, is_fresh=is_fresh)
     assert error.startswith("db1: kvmha-absence-db1: damaged")
     assert sorted(guest.guest for guest in damaged.list_guests() if guest.is_held) == stopped
-    assert own_properties.read(damaged.host.configuration, absences.BLOCK)[f"{absences.PREFIX}db1"] == "{"
+    assert own_properties.read(damaged.host.configuration, blocks.ABSENCES)[f"{blocks.ABSENCES.name}db1"] == "{"
     assert damaged.find(TAKEN[1]).absence.is_away
 
 
@@ -69,7 +70,7 @@ def test_a_removal_from_a_named_repository_knows_the_replicas_of_this_cluster(mo
 
 def test_such_a_removal_is_refused_while_a_record_is_damaged():
     host = FixedCib()
-    own_properties.write(host.root, site_records.BLOCK, {"kvmha-replica-web1": "{"})
+    own_properties.write(host.root, blocks.REPLICAS, {"kvmha-replica-web1": "{"})
     host.write(CIB_FILE, CLUSTER)
     with pytest.raises(UserError, match="cannot tell which backups the site replicas need"):
         removal.read_pulled(host, has_cluster=False)

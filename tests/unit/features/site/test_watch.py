@@ -11,7 +11,8 @@ from kvmha.policy import site_messages as messages
 from kvmha.policy import site_status
 from kvmha.policy.site import Replica, SiteSettings, SiteState
 from kvmha.policy.site_messages import Reply
-from kvmha.policy.site_switch import WATCH, Absence
+from kvmha.policy.site_switch import Absence
+from kvmha.store.files import SITE_WATCH
 from tests.fakes import FakeHost
 from tests.unit.features.site.test_link import OFF, script
 
@@ -37,7 +38,7 @@ def read_metric(status, name):
 @pytest.fixture
 def host():
     host = FakeHost()
-    host.write(WATCH, OLDER_FILE)
+    host.write(SITE_WATCH.path, OLDER_FILE)
     host.wall_clock = lambda: 1e9
     return host
 

@@ -12,10 +12,11 @@ from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
 from kvmha.policy.guest_state import RESUMED_FILE
 from kvmha.storage import definition_copies, left_disks
+from kvmha.store import blocks
 from kvmha.store.files import LEFT_DISKS
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import attrd_updater, cib
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
-from kvmha.tools.pacemaker.guest_definitions import PROPERTY, StoredDefinition
+from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from kvmha.tools.qemu.qemu_process import DEFINITIONS_FOLDER, STATUS_FOLDER
 from tests.fakes import REFUSES, FakeHost, FakeLibvirt
 from tests.unit.resources.virtual_domain.calls import REMEMBERED, UUID, call, definition, reason
@@ -64,7 +65,7 @@ class Configuration:
         return cib_definitions.read(self.root)["web1"]
 
     def block(self):
-        block = self.root.find(f".//cluster_property_set[@id='{PROPERTY}']")
+        block = self.root.find(f".//cluster_property_set[@id='{blocks.DEFINITIONS.place}']")
         return cib.format_tree(block) if block is not None else (105, "", "No such device or address")
 
     def diff(self):
@@ -126,7 +127,7 @@ def test_a_disk_that_moves_while_only_copies_are_left_is_stored_again(host, star
 
 
 def test_without_a_copy_the_old_disk_is_marked_against_those_of_other_nodes(host, started, configuration, run, mocker):
-    mocker.patch.object(left_disks.attrd_updater, "write")
+    mocker.patch.object(attrd_updater, "write")
     copied = configuration.kept
     configuration.write(None)
     run(disk(OVERLAY), DATA)

@@ -8,29 +8,29 @@ import pytest
 
 from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
-from kvmha.policy.site_records import format_record
-from kvmha.policy.site_switch import WATCH, Absence, Taken, Watch
-from kvmha.tools.pacemaker import absences
+from kvmha.policy.site_switch import Absence, Taken, Watch
+from kvmha.store import blocks
+from kvmha.store.files import SITE_WATCH
 from tests.unit.resources.virtual_domain.calls import CONFIG, OTHER, UUID, call, reason
 
-QUERY = ("cibadmin", "--query", "--xpath", f"//cluster_property_set[@id='{absences.BLOCK}']")
+QUERY = ("cibadmin", "--query", "--xpath", f"//cluster_property_set[@id='{blocks.ABSENCES.place}']")
 
 pytestmark = pytest.mark.usefixtures("libvirt", "config")
 
 
 def take(host, name="web1", uuid=UUID):
     watch = Watch(home="demo", standby="lyon", taken=(Taken(guest=name, uuid=uuid, turn=7),))
-    host.write(WATCH, format_record(watch))
+    host.write(SITE_WATCH.path, SITE_WATCH.render(watch))
 
 
 def recorded(**fields):
-    pair = f"<nvpair name='{absences.PREFIX}{UUID}' value={quoteattr(format_record(Absence(**fields)))}/>"
+    pair = f"<nvpair name='{blocks.ABSENCES.name}{UUID}' value={quoteattr(blocks.ABSENCES.render(Absence(**fields)))}/>"
     return f"<cluster_property_set>{pair}</cluster_property_set>"
 
 
 @pytest.mark.parametrize(
     "answer",
-    [(absences.NO_SUCH_OBJECT, "", ""), recorded(turn=7, is_away=True), recorded(turn=6), CommandTimeout, "<"],
+    [(105, "", ""), recorded(turn=7, is_away=True), recorded(turn=6), CommandTimeout, "<"],
     ids=["unknown", "away", "back from an earlier switch", "silent", "garbled"],
 )
 @pytest.mark.parametrize("name", ["web1", "before-its-renaming"])
@@ -55,5 +55,5 @@ def test_another_guest_of_that_name_starts(host):
 
 
 def test_a_damaged_file_keeps_no_guest_down(host):
-    host.write(WATCH, "{")
+    host.write(SITE_WATCH.path, "{")
     assert call(host, "start", {"config": CONFIG}) == codes.SUCCESS

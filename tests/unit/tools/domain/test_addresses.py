@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.store import blocks
 from kvmha.tools.domain import addresses, disk_order, needs, new_machine, parse_tree, stand_in
 from kvmha.tools.domain.differences import describe_differences
 from kvmha.tools.domain.editor import respell
@@ -148,7 +149,7 @@ def test_addresses_take_little_room_in_the_configuration():
             f"guest{n}": guest_definitions.StoredDefinition(xml=make(domain(card(1), disk(f"/{n}", "vda"))))
             for n in range(200)
         }
-        return len(guest_definitions.to_properties(definitions)[guest_definitions.PROPERTY])
+        return len(guest_definitions.to_properties(definitions)[blocks.DEFINITIONS.place])
 
     assert measure(lambda xml: addresses.inherit(xml, KNOWN)) - measure(str) < 200 * 40
 

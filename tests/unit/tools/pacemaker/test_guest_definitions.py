@@ -9,8 +9,9 @@ from xml.sax.saxutils import quoteattr
 
 import pytest
 
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import guest_definitions
-from kvmha.tools.pacemaker.guest_definitions import PROPERTY, DefinitionsError, StoredDefinition
+from kvmha.tools.pacemaker.guest_definitions import DefinitionsError, StoredDefinition
 from tests.fakes import FakeHost
 
 QUERY = ("cibadmin", "--query", "--xpath", "//cluster_property_set[@id='kvmha-guests']")
@@ -27,13 +28,13 @@ WEB1 = StoredDefinition(
 def test_definitions_are_read_as_they_were_written():
     definitions = {"web1": WEB1, "db 1": StoredDefinition(xml="<domain/>")}
     properties = guest_definitions.to_properties(definitions)
-    assert sorted(properties) == [PROPERTY, "passwd-web1"]
+    assert sorted(properties) == [blocks.DEFINITIONS.place, "passwd-web1"]
     assert guest_definitions.from_properties(properties) == definitions
 
 
 def test_a_password_is_never_in_the_packed_property():
-    packed = guest_definitions.to_properties({"web1": WEB1})[PROPERTY]
-    assert packed == guest_definitions.to_properties({"web1": WEB1.replace(passwords={})})[PROPERTY]
+    packed = guest_definitions.to_properties({"web1": WEB1})[blocks.DEFINITIONS.place]
+    assert packed == guest_definitions.to_properties({"web1": WEB1.replace(passwords={})})[blocks.DEFINITIONS.place]
 
 
 def test_two_hundred_definitions_fit_into_a_message_of_pacemaker():
@@ -47,7 +48,7 @@ def test_two_hundred_definitions_fit_into_a_message_of_pacemaker():
         )
         for number in range(200)
     }
-    assert len(guest_definitions.to_properties(definitions)[PROPERTY]) < 100 * 1024
+    assert len(guest_definitions.to_properties(definitions)[blocks.DEFINITIONS.place]) < 100 * 1024
 
 
 @pytest.mark.parametrize(
@@ -63,13 +64,13 @@ def test_two_hundred_definitions_fit_into_a_message_of_pacemaker():
 )
 def test_a_damaged_value_is_an_error_and_not_an_empty_list(value):
     with pytest.raises(DefinitionsError, match="damaged"):
-        guest_definitions.from_properties({PROPERTY: value})
+        guest_definitions.from_properties({blocks.DEFINITIONS.place: value})
 
 
 def test_definitions_of_a_newer_version_are_not_guessed_at():
     value = b64encode(zlib.compress(b'{"format": 2, "guests": {}}')).decode()
     with pytest.raises(DefinitionsError, match="newer kvmha"):
-        guest_definitions.from_properties({PROPERTY: value})
+        guest_definitions.from_properties({blocks.DEFINITIONS.place: value})
 
 
 def test_a_node_asks_its_own_copy_of_the_configuration():

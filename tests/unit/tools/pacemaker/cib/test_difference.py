@@ -8,9 +8,9 @@ from kvmha.cluster.description import cluster_yaml, crmsh_commands, pcs_commands
 from kvmha.features.apply import apply_plan, difference_commands
 from kvmha.host import Host
 from kvmha.policy.secret_names import HIDDEN
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib, pcs
 from kvmha.tools.pacemaker.cib import (
-    applied_digests,
     configuration_items,
     difference,
     editor,
@@ -114,7 +114,7 @@ def test_what_is_no_longer_described_goes_with_its_constraints(story):
     assert set(found.values()) == {"remove"}
     story.apply()
     assert story.live.resource("vip") is None
-    assert "vip" not in cib.format_tree(story.root).replace(applied_digests.PROPERTY, "")
+    assert "vip" not in cib.format_tree(story.root).replace(blocks.APPLIED.place, "")
 
 
 THIRD = """\
@@ -156,7 +156,7 @@ def test_whoever_goes_before_the_fence_devices_follows_the_guests(story):
         ],
     }
     story.apply()
-    assert "web2" not in cib.format_tree(story.root).replace(applied_digests.PROPERTY, "")
+    assert "web2" not in cib.format_tree(story.root).replace(blocks.APPLIED.place, "")
     assert story.open() == {}
 
 
@@ -226,7 +226,7 @@ def test_a_constraint_of_somebody_elses_cannot_outlive_what_it_speaks_of(story):
 
 def test_a_cluster_that_was_never_applied_gets_what_it_lacks_and_keeps_what_it_has():
     made = Story().apply()
-    editor.remove(editor.find_element(made.root, applied_digests.PROPERTY))
+    editor.remove(editor.find_element(made.root, blocks.APPLIED.place))
     made.by_hand("web1", "instance_attributes", "migration_speed", "10")
     editor.remove(editor.find_element(made.root, "vip-with-web1"))
     assert not made.compare().was_applied
@@ -295,7 +295,7 @@ def test_an_operation_is_changed_field_by_field(story):
 
 
 def test_a_spoiled_record_counts_as_none(story):
-    pair = next(each for each in editor.find_element(story.root, applied_digests.PROPERTY).iter("nvpair"))
+    pair = next(each for each in editor.find_element(story.root, blocks.APPLIED.place).iter("nvpair"))
     pair.set("value", "no record")
     assert not story.compare().was_applied
     assert story.open() == {}

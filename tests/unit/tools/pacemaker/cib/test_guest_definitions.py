@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions, own_properties
-from kvmha.tools.pacemaker.guest_definitions import PROPERTY, DefinitionsError, StoredDefinition
+from kvmha.tools.pacemaker.guest_definitions import DefinitionsError, StoredDefinition
 
 WEB1, WEB2 = (StoredDefinition(xml=f"<domain><name>{name}</name></domain>") for name in ("web1", "web2"))
 
@@ -24,7 +25,9 @@ def test_definitions_are_read_as_they_were_written(root):
 
 
 def test_damaged_definitions_are_not_written_over(root):
-    own_properties.write(root, PROPERTY, {PROPERTY: "damaged"})
+    own_properties.write(root, blocks.DEFINITIONS, {blocks.DEFINITIONS.place: "damaged"})
     with pytest.raises(DefinitionsError):
         guest_definitions.write(root, {"web1": WEB1})
-    assert own_properties.read(cib.parse(cib.format_tree(root)), PROPERTY) == {PROPERTY: "damaged"}
+    assert own_properties.read(cib.parse(cib.format_tree(root)), blocks.DEFINITIONS) == {
+        blocks.DEFINITIONS.place: "damaged"
+    }
