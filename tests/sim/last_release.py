@@ -93,6 +93,12 @@ def _rename_outside(code):
     return re.sub(r"(?m)^(\s*from )kvmha\b", rf"\1{PACKAGE}", code)
 
 
+def _run_helper(play, process):
+    """Run today's version of a helper program, which the simulation knows by its path."""
+    process.argv = tuple(word.replace(f"{FOLDER}/{PACKAGE}/", f"{CHECKOUT}/kvmha/") for word in process.argv)
+    return play(process)
+
+
 @functools.cache
 def _load():
     if not FOLDER.exists():
@@ -103,6 +109,7 @@ def _load():
     main = _import("cli.main").main
     _add_program("kvmha", lambda process: main(list(process.argv[1:]), process.node.host))
     _add_program("python3", lambda process: exec(_compile(process.argv[3]), {"__name__": "__main__"}))
+    _add_program(sys.executable, functools.partial(_run_helper, programs.PROGRAMS[sys.executable]))
     for path in (*FOLDER.glob("agents/*"), *FOLDER.glob("handlers/*")):
         if path.name in programs.PROGRAMS and path.name != "has-work":
             code = _compile(path.read_text())
