@@ -59,7 +59,7 @@ def test_the_calls_of_all_nodes_are_shown():
     assert json.loads(done.out) == json.loads(plain.out)
     assert LINE.sub("", done.err) == plain.err
     assert has_call(done.err, "n1", "cibadmin --query.* -> exit 0")
-    assert has_call(done.err, "n2", "ssh: kvmha cluster facts .* -> exit 0")
+    assert has_call(done.err, "n2", "ssh: kvmha at-node cluster-facts -> exit 0")
     assert has_call(done.err, "n2", "cibadmin")
 
 
