@@ -162,7 +162,7 @@ shown:
   kvmha/cluster/state/cluster_source.py: 1
   kvmha/cluster/state/redundancy_reports.py: 1
   kvmha/cluster/state/stopped_resources.py: 1
-  kvmha/decision_journal.py: 1
+  kvmha/store/decision_journal.py: 1
   kvmha/features/apply/certificates.py: 1
   kvmha/features/backup/backup_status.py: 1
   kvmha/features/drill/evaluation.py: 1

@@ -6,11 +6,12 @@ import argparse
 import json
 from typing import Any
 
-from kvmha import dates, decision_journal
+from kvmha import dates
 from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy.decisions import Decision
 from kvmha.record import plain
+from kvmha.store import decision_journal
 
 
 def show(args: argparse.Namespace, host: Host) -> int:

@@ -5,12 +5,12 @@ from __future__ import annotations
 import argparse
 import json
 
-from kvmha import decision_journal
 from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy import decisions
 from kvmha.record import plain
 from kvmha.remedy import about
+from kvmha.store import decision_journal
 
 DIFFERENT = 1
 

@@ -229,7 +229,7 @@ SEEDS = File(place=f"{RUN}/first-boot/", content="seeds for cloud-init", is_secr
 INSTALLATIONS = File(place=f"{RUN}/installations/", content="events of guests that are being installed", is_secret=True)
 DISK_PIECES = File(place=f"{RUN}/disk-pieces/", content="where a backup mounts disks", is_secret=True)
 REPOSITORY_MOUNT = File(place=f"{RUN}/repository/", content="where a restore mounts backups", is_secret=True)
-COLLECTOR_SOCKETS = File(place=f"{RUN}-collector/", content="sockets of `kvmha-collector.service`")
+COLLECTOR_SOCKETS = File(place=f"{RUN}-collector/", content="sockets of the collector of metrics")
 CIB_DRAFTS = File(place=f"{RUN}/", content="CIBs for `crm_diff`", is_secret=True, suffix=".xml")
 RENDERED = File(place=f"{RUN}/rendered/", content="files that are about to be installed", is_secret=True)
 PCSD_TOKEN = File(place=f"{RUN}/pcsd-token", content="a token for pcs", is_secret=True)

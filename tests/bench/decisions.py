@@ -21,7 +21,6 @@ from unittest import mock
 from rich.console import Console
 from rich.table import Table
 
-from kvmha import decision_journal
 from kvmha.actions.admission import room_check
 from kvmha.actions.admission.author import find_author
 from kvmha.cli.lab_progress import progress_printer
@@ -33,6 +32,7 @@ from kvmha.features.apply import apply_plan, described_definitions
 from kvmha.policy import placement
 from kvmha.policy.placement import admission
 from kvmha.record import Record, plain
+from kvmha.store import decision_journal
 from kvmha.store.files import DECISIONS
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate

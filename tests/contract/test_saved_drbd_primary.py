@@ -15,7 +15,7 @@ SAVED = Path(__file__).parent / "recorded/kvmha-0.4.0/drbd-primary/cib.xml"
 
 @pytest.mark.parametrize("line", ["cluster check", "status", "rto", "whatif kill n1", "survivor"])
 def test_each_command_reads_it_and_names_what_needs_conversion(line, capsys, monkeypatch):
-    monkeypatch.setattr("kvmha.decision_journal.record", lambda *_words, **_more: None)
+    monkeypatch.setattr("kvmha.store.decision_journal.record", lambda *_words, **_more: None)
     assert main([*line.split(), "--cib", str(SAVED)], Host()) in (0, 1)
     printed = " ".join(capsys.readouterr().out.split())
     assert "primary-web1-vda" in printed

@@ -9,12 +9,12 @@ from xml.sax.saxutils import quoteattr
 
 import pytest
 
-from kvmha import decision_journal
 from kvmha.cli.main import main
 from kvmha.cluster.description import cluster_yaml, render
 from kvmha.cluster.state.cluster import gather_snapshot
 from kvmha.host import Host
 from kvmha.policy import start_files
+from kvmha.store import decision_journal
 from kvmha.store.attributes import START_FILES
 from kvmha.store.files import DECISIONS
 from tests.places import relocate

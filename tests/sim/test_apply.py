@@ -7,9 +7,8 @@ import json
 
 import pytest
 
-from kvmha import decision_journal
 from kvmha.features.apply import apply_plan
-from kvmha.store import blocks
+from kvmha.store import blocks, decision_journal
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import pcs
 from kvmha.tools.pacemaker.cib import own_properties

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha import decision_journal
+from kvmha.store import decision_journal
 from kvmha.tools.pacemaker.cib import fence_delay
 from tests.sim import invariants
 from tests.sim.described import live, unchanged

@@ -48,7 +48,7 @@ FLOORS = (
     {"trace"},
     {"ocf"},
     {"nodes", "storage"},
-    {"firmware", "decision_journal"},
+    {"firmware", "store.decision_journal"},
     {"cluster.description"},
     {"cluster.facts", "cluster.downtime"},
     {"cluster.state", "cluster.check", "cluster.html"},
@@ -208,6 +208,9 @@ HOLD_DRBD = ("kvmha.resources.virtual_domain.drbd_disks", "kvmha.resources.virtu
 def room(module: str) -> str:
     if module in STORE_CORE:
         return "store.core"
+    if module == "kvmha.store.decision_journal":
+        # It asks nodes/ for this node's name.
+        return "store.decision_journal"
     parts = module.split(".")[1:]
     return ".".join(parts[: 2 if parts and parts[0] in BANDS else 1])
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvmha import decision_journal
 from kvmha.cluster.state import cluster
 from kvmha.cluster.state.stopped_resources import simulate_until_idle
 from kvmha.errors import UserError
@@ -14,6 +13,7 @@ from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.placement import PlacementCluster, admission
 from kvmha.record import Record
 from kvmha.remedy import about, join, with_remedy
+from kvmha.store import decision_journal
 from kvmha.tools.pacemaker import crm_simulate
 
 

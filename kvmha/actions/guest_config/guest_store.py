@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
-from kvmha import decision_journal
 from kvmha.actions.admission import (
     conflicts,
     definition,
@@ -35,6 +34,7 @@ from kvmha.policy.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import left_disks
+from kvmha.store import decision_journal
 from kvmha.tools.domain.accelerator import DEVICE, EMULATED, is_emulated
 from kvmha.tools.domain.completion import list_inherited_notes
 from kvmha.tools.pacemaker import cib, crm_resource

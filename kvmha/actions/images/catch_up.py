@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import functools
 
-from kvmha import decision_journal
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.images import catalog, inventory, node_copies, own_copies
@@ -17,6 +16,7 @@ from kvmha.nodes import calls
 from kvmha.nodes.calls import Call, CallError, Nothing
 from kvmha.nodes.lock import HeldError
 from kvmha.remedy import join
+from kvmha.store import decision_journal
 from kvmha.store.blocks import REMOVED_IMAGES
 from kvmha.store.files import IMAGE_FILES
 from kvmha.tools.pacemaker.cib import Document, own_properties

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvmha import decision_journal
 from kvmha.cluster.state import cluster_source
 from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.cluster.whatif.simulation import Simulation
@@ -12,6 +11,7 @@ from kvmha.host import Host
 from kvmha.policy import migration_prediction
 from kvmha.policy.failover import ERROR
 from kvmha.policy.whatif_answer import STAYS, Answer
+from kvmha.store import decision_journal
 from kvmha.tools.pacemaker import crm_simulate
 
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from kvmha import decision_journal
 from kvmha.cluster.facts.from_files import ring_facts
 from kvmha.cluster.facts.quorum_settings import quorum_settings
 from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S, is_quorum_device_alive, read_text_file
@@ -16,6 +15,7 @@ from kvmha.policy import quorum
 from kvmha.policy.quorum import PartVerdict, QuorumSettings, SplitJudgement
 from kvmha.record import Record
 from kvmha.remedy import about
+from kvmha.store import decision_journal
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.corosync.corosync_quorumtool import Votes
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from kvmha import decision_journal
 from kvmha.cluster.state import cluster_source
 from kvmha.cluster.state.cluster_source import ClusterFiles, Source
 from kvmha.cluster.state.live import LiveCluster
@@ -11,6 +10,7 @@ from kvmha.policy import failover, survivor
 from kvmha.policy.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.survivor import SurvivorDecision
 from kvmha.record import Record
+from kvmha.store import decision_journal
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_simulate
 from kvmha.tools.pacemaker.cib import Element, fence_delay

@@ -6,7 +6,6 @@ import contextlib
 import functools
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
-from kvmha import decision_journal
 from kvmha.actions.admission import (
     conflicts,
     definition,
@@ -35,6 +34,7 @@ from kvmha.policy.claims import CHANGE, CONTROL
 from kvmha.policy.stopped_resources import StoppedResource
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
+from kvmha.store import decision_journal
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import definition_changes, pool_disks

@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
-from kvmha import decision_journal
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools import drbd_resources
 from kvmha.actions.pools.cluster_pools import ClusterPools
@@ -25,6 +24,7 @@ from kvmha.policy.pool_state import name_first
 from kvmha.policy.pools import MADE, READY
 from kvmha.policy.replica import DISKLESS
 from kvmha.remedy import about, advise
+from kvmha.store import decision_journal
 from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.drbd import commands
 

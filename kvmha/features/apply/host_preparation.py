@@ -9,7 +9,7 @@ import tarfile
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager
 
-from kvmha import decision_journal, running_command
+from kvmha import running_command
 from kvmha.actions.guest_config.restart_maintenance import SETUP_LOCK
 from kvmha.cluster.description import node_files, render
 from kvmha.cluster.description.fields import ClusterDescription
@@ -34,6 +34,7 @@ from kvmha.nodes import lock
 from kvmha.policy import thin_layout
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
+from kvmha.store import decision_journal
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.packages import package_names
 

@@ -6,7 +6,7 @@ import functools
 import os
 from collections.abc import Callable, Collection, Iterator
 
-from kvmha import DRBD_MAJOR, decision_journal
+from kvmha import DRBD_MAJOR
 from kvmha.actions.pools import replica_doubts
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.state.missing_needs import SshView, find_missing, list_needs
@@ -22,6 +22,7 @@ from kvmha.policy.migration_preflight import DrbdDisk
 from kvmha.remedy import about
 from kvmha.storage.disks import find_disks
 from kvmha.storage.places import read_places_within
+from kvmha.store import decision_journal
 from kvmha.tools import drbd
 from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.domain.disks import Disk, parse_disks

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from kvmha import decision_journal, running_command
+from kvmha import running_command
 from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.command_frame.progress import say_nothing
@@ -34,6 +34,7 @@ from kvmha.policy.migration_preflight import PreflightContext, judge_migration
 from kvmha.policy.replica import INCONSISTENT, Replica
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.store import decision_journal
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, crm_attribute
 

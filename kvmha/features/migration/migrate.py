@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from kvmha import decision_journal
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
 from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, NotShutDownError, advise_power_cut
 from kvmha.actions.pools import waiting_writes
@@ -22,6 +21,7 @@ from kvmha.policy.migration_prediction import MigrationPrediction
 from kvmha.policy.migration_preflight import Preflight, PreflightContext
 from kvmha.record import Record
 from kvmha.remedy import about, join
+from kvmha.store import decision_journal
 
 
 class PlannedMigration(Record):

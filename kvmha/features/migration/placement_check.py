@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from kvmha import decision_journal
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state import cluster
 from kvmha.errors import UserError
@@ -12,6 +11,7 @@ from kvmha.host import CommandError
 from kvmha.policy import placement
 from kvmha.policy.migration_preflight import SchedulerPlacement
 from kvmha.policy.placement import PlacementCluster, admission
+from kvmha.store import decision_journal
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import move_constraint, simulated_events
 

@@ -6,7 +6,6 @@ import functools
 from collections.abc import Sequence
 from typing import Any
 
-from kvmha import decision_journal
 from kvmha.features.migration.context import GuestResource
 from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
@@ -15,6 +14,7 @@ from kvmha.policy.migration_path import MigrationPath
 from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S, MigrationPrediction, PastMigration
 from kvmha.resources.virtual_domain import migration_history, migration_parameters
 from kvmha.resources.virtual_domain.migration_history import touched_memory_mib
+from kvmha.store import decision_journal
 
 
 def predict_for_guest(

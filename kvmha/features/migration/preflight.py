@@ -6,7 +6,6 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TypeVar
 
-from kvmha import decision_journal
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.state import node_bridges, node_report
 from kvmha.cluster.state.missing_needs import ObjectsView, find_missing
@@ -31,6 +30,7 @@ from kvmha.policy.migration_preflight import (
 from kvmha.policy.processors import CpuComparison
 from kvmha.remedy import about
 from kvmha.resources.virtual_domain import migration_parameters, target_definition
+from kvmha.store import decision_journal
 from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.domain import devices as domain_devices
 from kvmha.tools.domain import needs as domain_needs

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kvmha import decision_journal
 from kvmha.actions.command_frame.frame import operate
 from kvmha.errors import UserError
 from kvmha.features.migration import balance
@@ -16,6 +15,7 @@ from kvmha.features.migration.migrate import run_migration
 from kvmha.features.migration.supervision import Reporter
 from kvmha.host import Host
 from kvmha.policy.claims import MIGRATE
+from kvmha.store import decision_journal
 from kvmha.store.files import STAYING_GUESTS
 
 # Seconds until then, after a refusal and after a migration that was begun.

@@ -155,7 +155,7 @@ def _record_refusal(agent: Agent, state: ReplicaState, reason: str) -> None:
     }
     if promotion.why_not_promote(**inputs) != reason:
         return
-    from kvmha import decision_journal
+    from kvmha.store import decision_journal
 
     resource = replica_state.resource_name(agent)
     decision_journal.record(

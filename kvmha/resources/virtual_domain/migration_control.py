@@ -167,7 +167,7 @@ class MigrationControl:
 
     def _record_step(self, course: Course, at: float, step: MigrationStep) -> None:
         """Write a step that cannot be undone to the journal of decisions."""
-        from kvmha import decision_journal
+        from kvmha.store import decision_journal
 
         resource = self.agent.env.instance.partition(":")[0]
         decision_journal.record(

@@ -50,7 +50,7 @@ def check_start(agent: VirtualDomain, definition: Definition, cluster_answer: pe
 
 def _record_refusal(agent: VirtualDomain, guest: str, inputs: dict[str, Any], refusals: tuple[str, ...]) -> None:
     """Write the refusal and its inputs to the journal, for kvmha decisions and kvmha replay."""
-    from kvmha import decision_journal
+    from kvmha.store import decision_journal
 
     message = f"not started: {'; '.join(refusals)}"
     resource = agent.env.instance.partition(":")[0]

@@ -6,12 +6,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha import PROMOTION_SCORE_PREFIX, decision_journal
+from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cli import drain as cli
 from kvmha.cli.main import main
 from kvmha.errors import UNCHANGED
 from kvmha.features.migration import drain
 from kvmha.policy import drain_plan
+from kvmha.store import decision_journal
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.crm_mon import NodeStatus

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha import decision_journal
+from kvmha.store import decision_journal
 from kvmha.tools.domain import disk_sources
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions

@@ -6,7 +6,6 @@ import json
 
 import pytest
 
-from kvmha import decision_journal
 from kvmha.cli.main import main
 from kvmha.cluster.state import update_record
 from kvmha.features.migration import placement_check, preflight
@@ -16,6 +15,7 @@ from kvmha.policy.migration_preflight import SchedulerPlacement
 from kvmha.policy.processors import CpuComparison
 from kvmha.policy.update_run import NodeUpdate, UpdateRun
 from kvmha.resources.virtual_domain import migration_parameters
+from kvmha.store import decision_journal
 from kvmha.tools.network import network_path
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon, crm_resource
 from tests.fakes import UNREACHABLE, FakeHost, FakeLibvirt

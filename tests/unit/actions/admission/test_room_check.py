@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha import decision_journal
 from kvmha.actions.admission import room_check
 from kvmha.errors import UserError
 from kvmha.policy import decisions
 from kvmha.policy.cluster_snapshot import FENCING, GUEST, ClusterSnapshot, Node, ReplicaScore, Resource
 from kvmha.policy.placement import cluster_from_snapshot
+from kvmha.store import decision_journal
 from tests.fakes import FakeHost
 
 FENCE = Resource(name="fence", agent="stonith:fence_ipmilan", kind=FENCING)

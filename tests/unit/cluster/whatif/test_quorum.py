@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from kvmha import decision_journal
 from kvmha.cli.main import main
 from kvmha.host import CommandMissing, Host
+from kvmha.store import decision_journal
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon
 from tests.fakes import FakeHost

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from kvmha import decision_journal
 from kvmha.cli.main import main
+from kvmha.store import decision_journal
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import fence_delay
 from tests.fakes import FakeHost

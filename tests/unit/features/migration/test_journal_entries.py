@@ -6,7 +6,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha import decision_journal
 from kvmha.features.migration import disks, drain, prediction
 from kvmha.features.migration.preflight import record_preflight
 from kvmha.policy import (
@@ -18,6 +17,7 @@ from kvmha.policy import (
     migration_preflight,
 )
 from kvmha.policy.migration_devices import GuestDevice
+from kvmha.store import decision_journal
 from tests.fakes import FakeHost
 
 GUEST = migration_preflight.MigratingGuest(

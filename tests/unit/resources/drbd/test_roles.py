@@ -6,10 +6,10 @@ from datetime import datetime, timezone
 
 import pytest
 
-from kvmha import decision_journal
 from kvmha.host import CommandTimeout
 from kvmha.policy import decisions
 from kvmha.resources.drbd import peer_data_store
+from kvmha.store import decision_journal
 from kvmha.tools.qemu import qemu_img
 from tests.unit.resources.drbd.conftest import HELD_OPEN, NO_DATA, TWO_PRIMARIES
 

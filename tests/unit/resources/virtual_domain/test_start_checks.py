@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha import DRBD_MAJOR, decision_journal
+from kvmha import DRBD_MAJOR
 from kvmha.host import CommandMissing, CommandTimeout
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
@@ -14,6 +14,7 @@ from kvmha.policy.guest import PROOF_UUID, GuestIdentity
 from kvmha.resources.virtual_domain import VirtualDomain, start_checks
 from kvmha.resources.virtual_domain.definition import Definition
 from kvmha.resources.virtual_domain.peer_check import FRESH_S, query_cluster, query_peers
+from kvmha.store import decision_journal
 from kvmha.store.files import MEMORY_CLAIMS
 from kvmha.tools import drbd
 from kvmha.tools.domain import parse_identity

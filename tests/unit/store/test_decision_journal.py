@@ -7,13 +7,13 @@ import json
 import pytest
 from hypothesis import given, settings
 
-from kvmha import decision_journal
 from kvmha.cli import main
 from kvmha.errors import UserError
 from kvmha.policy import decision_tags, decisions, failover, placement, start_checks, timing, whatif_answer
 from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, NodeFenceDevice, Resource
 from kvmha.policy.placement import admission, hosts_and_guests
 from kvmha.policy.scheduler_plan import FENCE, PlannedAction, PlannedChange, PlannedTransition
+from kvmha.store import decision_journal
 from kvmha.store.files import DECISIONS
 from tests.fakes import FakeHost
 from tests.unit.policy.decision_records import find_records
