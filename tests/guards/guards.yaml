@@ -272,7 +272,7 @@ storage-full-here:
 storage-full-without-libvirt:
   harm: a guest on a full storage loses its power because libvirt is away
   file: resources/virtual_domain/io_error.py
-  text: 'return self._hold(LOST, f"has failed, and {error}")'
+  text: 'return self._keep_paused(LOST, f"has failed, and {error}")'
   instead: 'return self._fail(self._paused)'
   tests:
     - unit/resources/virtual_domain/test_deep_monitor.py::test_without_libvirt_the_guest_stays_paused
@@ -1738,7 +1738,7 @@ move-copy-complete:
 move-switch-too-late:
   harm: a guest that its agent has resumed on the old disk is switched to the copy
   file: features/guests/disks/mirror.py
-  text: 'if not pool_disks.read(cib.read_records(root)).get(disk.name, disk.replace(work_size=0)).work_size:'
+  text: 'if not pool_disks.read(root).get(disk.name, disk.replace(work_size=0)).work_size:'
   instead: 'if False:'
   tests:
     - sim/test_guards_of_disks.py::test_a_guest_that_its_agent_has_resumed_stays_on_its_disk

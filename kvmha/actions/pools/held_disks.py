@@ -1,6 +1,6 @@
 """Hold DRBD disks for a command: where guests promote their own disks, one that no guest has open is Secondary.
 
-Invariant: no hold outlasts its command. On this node it is a lock of the process; on another one it is a lease, which
+Invariant: no role outlasts its command. On this node it is a lock of the process; on another one it is a lease, which
 ends by itself. Disks that a resource of the cluster promotes, and all that are not DRBD, are passed over.
 """
 
@@ -98,7 +98,7 @@ def is_dry_run() -> bool:
 def hold(host: Host, resources: Iterable[str], node: str = "") -> Iterator[Callable[[], None] | None]:
     """Have resources promoted on a node, by default this one; a dry run is only refused alike.
 
-    Gives None if there is nothing to hold, else a function that renews the hold: on another node a device has to be
+    Gives None if there is nothing to hold, else a function that renews the lease: on another node a device has to be
     opened by a guest, or this be called, within LEASE_S. Raises UserError, CommandError.
     """
     held = refuse_unavailable(host, resources, node)
@@ -139,7 +139,7 @@ def keep(host: Host, resources: Iterable[str], frame: Operation | None = None) -
 
 
 def release(resources: Iterable[str]) -> None:
-    """End the holds of ``keep``, as before a guest is started on these resources."""
+    """End the roles of ``keep``, as before a guest is started on these resources."""
     operation: Operation | None = running_command.operation.get()
     if operation is not None:
         for name in resources:
@@ -188,7 +188,7 @@ def query_closed_size(host: Host, disk: Disk) -> int:
 
 
 def query_closed(host: Host, paths: Iterable[str]) -> dict[str, int]:
-    """Return the bytes of those devices that only a hold would open on this node, by path. Raises as ``hold``."""
+    """Return the bytes of those devices that only ``hold`` would open on this node, by path. Raises as ``hold``."""
     replicas = {path: replica for path, replica in find_replicas(host, paths).items() if not replica.is_promoted}
     held = refuse_unavailable(host, (replica.resource for replica in replicas.values()))
     return {

@@ -25,7 +25,7 @@ from kvmha.remedy import about, advise, problem_of, with_remedy
 if TYPE_CHECKING:
     from kvmha.record import FieldOf
 
-HOLD_WAIT_S = 3600.0
+CLAIM_WAIT_S = 3600.0
 """A step whose command was killed at the standby goes on here; its repetition waits for it."""
 
 
@@ -54,7 +54,7 @@ def find_guest(home: HomeCluster, taken: Taken) -> HomeGuest:
 
 @contextlib.contextmanager
 def _hold_for_step(home: HomeCluster, verb: str, taken: Taken, kind: ClaimKind = CHANGE) -> Iterator[None]:
-    with home.hold(verb, taken.guest, kind, wait_s=HOLD_WAIT_S):
+    with home.hold(verb, taken.guest, kind, wait_s=CLAIM_WAIT_S):
         try:
             yield
         except TurnError as error:

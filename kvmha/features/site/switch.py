@@ -25,7 +25,7 @@ from kvmha.policy.site_pull import format_pull_condition
 from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_same_time
 from kvmha.remedy import about, advise, join, with_remedy, with_subject, without_subject
 
-HOLD_WAIT_S = 900.0
+CLAIM_WAIT_S = 900.0
 """Seconds to wait for a pull or a rehearsal that has the replica."""
 
 
@@ -165,7 +165,7 @@ def _find_reason_to_skip(link: Link, guests: Sequence[HomeGuest], replica: Repli
 
 def hold(standby: Standby, guest: str) -> contextlib.AbstractContextManager[None]:
     """Hold a replica, once another command has let go of it. A backup of its guest may go on."""
-    return standby.hold(guest, CONTROL, wait_s=HOLD_WAIT_S)
+    return standby.hold(guest, CONTROL, wait_s=CLAIM_WAIT_S)
 
 
 @contextlib.contextmanager

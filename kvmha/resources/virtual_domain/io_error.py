@@ -42,7 +42,7 @@ SHORT_PAUSE = "storage-error"
 LEFT_ALONE = (guest_state.RUNNING, guest_state.DEGRADED)
 """Values of on_ioerror by which nothing is done."""
 
-HOLD_S = 60.0
+KEEP_PAUSED_S = 60.0
 """Seconds, beside two intervals, for which a fault that was seen still explains a pause: paths come back one by one."""
 
 RETRY_S = 1.0
@@ -66,7 +66,7 @@ class IoErrorMonitor:
         age_s = agent.host.now() - float(self._record.get("seen", "-inf"))
         # The monitors may have rested meanwhile, as in maintenance.
         is_same_pause = self._record.get("status_at") == self._read_status_time()
-        self._is_held = is_same_pause or age_s < HOLD_S + 2 * agent.env.interval
+        self._is_held = is_same_pause or age_s < KEEP_PAUSED_S + 2 * agent.env.interval
 
     def run(self) -> int:
         """Return the exit code."""
@@ -79,14 +79,14 @@ class IoErrorMonitor:
             return self._judge()
         except LibvirtError as error:
             if self._is_held:
-                return self._hold(self._record["kind"], self._record["fault"])
+                return self._keep_paused(self._record["kind"], self._record["fault"])
             status_xml = qemu_process.read_status_xml(self._host, self._guest)
             if lack := storage_faults.find_lack_of_room(self._agent, storage_faults.read_disks(self._host, status_xml)):
-                return self._hold(FULL, lack)
+                return self._keep_paused(FULL, lack)
             if self._mode in LEFT_ALONE:
                 return self._judge_by_parameter()
             # Only QEMU knows whether a SAN is full.
-            return self._hold(LOST, f"has failed, and {error}")
+            return self._keep_paused(LOST, f"has failed, and {error}")
 
     def _judge(self) -> int:
         errors = self._libvirt.disk_errors(self._guest)
@@ -95,7 +95,7 @@ class IoErrorMonitor:
         written = find_written_disks(self._host, self._libvirt.live_definition(self._guest) or "<domain/>")
         disks = [each for each in written if not errors or each.disk.target in errors]
         if lack := storage_faults.find_lack_of_room(self._agent, disks):
-            return self._hold(FULL, lack)
+            return self._keep_paused(FULL, lack)
         full = next((each for each in disks if errors.get(each.disk.target)), None)
         # That error may be long past, and the disk lost by now.
         if full is not None and not any(map(self._is_lost, disks)):
@@ -135,7 +135,7 @@ class IoErrorMonitor:
             is_useless = not is_readable_elsewhere and self._are_enough(count)
             record["restarts"] = restart_count.note(agent, STORAGE_RESTARTS, count if is_useless else count + 1)
             if is_useless:
-                return self._hold(LOST, f"still fails after {count} restarts")
+                return self._keep_paused(LOST, f"still fails after {count} restarts")
             record["failed_at"] = self._read_status_time()
             self._store()
         agent.report.exit_reason(reason)
@@ -173,7 +173,7 @@ class IoErrorMonitor:
 
     # ------------------------------------------------- faults that all nodes share
 
-    def _hold(self, kind: str, fault: str) -> int:
+    def _keep_paused(self, kind: str, fault: str) -> int:
         """Leave the guest paused, and tell people why."""
         record = self._record
         now = self._host.now()
@@ -195,7 +195,7 @@ class IoErrorMonitor:
         """Have QEMU repeat a write that found no room: nothing else tells of a SAN, or of a server of QEMU's own."""
         if self._try_resume():
             return self._report_resumed("its storage has free space")
-        return self._hold(FULL, f"{full_storage.name_storage(disk)} is full")
+        return self._keep_paused(FULL, f"{full_storage.name_storage(disk)} is full")
 
     def _try_resume(self) -> bool:
         """Have QEMU repeat the request that failed; tell whether the guest was not paused again at once."""
@@ -233,7 +233,7 @@ class IoErrorMonitor:
         """Judge a guest whose disks do not work on this node, by what the other nodes meet."""
         others = storage_faults.read_elsewhere(self._agent, disks)
         if not others.is_readable:
-            return self._hold(LOST, others.describe(fault))
+            return self._keep_paused(LOST, others.describe(fault))
         may_return = self._is_held or (is_unreadable and self._mode == guest_state.RESUME)
         if may_return and not self._has_waited_enough():
             return self._agent.degraded(f"{self._guest.label} is paused: its storage {fault}")
@@ -244,7 +244,7 @@ class IoErrorMonitor:
         now = self._host.now()
         since = self._record.setdefault("elsewhere", f"{now:.1f}")
         self._store()
-        return now - float(since) >= HOLD_S
+        return now - float(since) >= KEEP_PAUSED_S
 
     # -------------------------------------------------------------- other errors
 
