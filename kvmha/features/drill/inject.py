@@ -8,6 +8,7 @@ from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import COMMANDS, PARTED, POWER, DrillOrder
 from kvmha.cluster.state import fence_trials
 from kvmha.features.drill import faults
+from kvmha.features.drill.faults import Fault
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
 from kvmha.nodes.calls import Call, CallError
@@ -27,7 +28,7 @@ class NodeFault(Record):
     """A fault, and the node that is to inject it on itself."""
 
     node: str
-    fault: faults.Fault
+    fault: Fault
 
 
 PLAN = Call("drill-plan", NodeFault, faults.FaultPlan)

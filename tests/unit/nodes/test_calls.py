@@ -92,6 +92,17 @@ def test_the_table_has_each_call_and_its_function(sources):
     assert {*previous_release.SENT, *previous_release.RECEIVED} <= set(at_node.CALLS)
 
 
+def test_no_request_or_answer_names_a_record_by_its_module():
+    """The decoder finds only plain names."""
+    modules = {module for name, module in sys.modules.items() if name.startswith("kvmha.")}
+    modules |= set(map(importlib.import_module, at_node.CALLS.values()))
+    found = (value for module in modules for value in vars(module).values() if isinstance(value, Call))
+    records = {record for call in found for record in (call.request, call.answer)}
+    assert len(records) > 30
+    types = (text for record in records for text in vars(record).get("__annotations__", {}).values())
+    assert [text for text in types if re.search(r"\w\.\w", text)] == []
+
+
 def test_help_loads_nothing_for_calls():
     code = "import sys; from kvmha.cli.main import main\ntry: main(sys.argv[1:])\nfinally: print(*sys.modules)"
     for words in (["--help"], ["guest", "--help"]):
