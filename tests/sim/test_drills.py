@@ -127,7 +127,7 @@ def test_when_the_runner_dies_and_nobody_comes_the_nodes_revert_it_themselves():
 def test_a_partition_is_taken_back_where_a_node_was_not_reached():
     """The two that have heard nothing of it would keep quorum, and fence the others."""
     world, runner = start("partition")
-    world.on_step = lambda _process, name: name.startswith("ssh") and "strike --node n3" in name
+    world.on_step = lambda _process, name: name.startswith("ssh") and "n3 'kvmha at-node drill-inject" in name
     outcome = finish(world, runner)
     assert (outcome.result, outcome.breaches, "Input/output error" in outcome.message) == (ERROR, (), True)
     check_nodes_are_well(world)
