@@ -22,7 +22,7 @@ order:
   kvmha/features/site/double_run.py: 2
   kvmha/features/site/switch.py: 2
   kvmha/firmware/state.py: 2
-  kvmha/resources/virtual_domain/moved_disks.py: 2
+  kvmha/resources/virtual_domain/disks/moved_disks.py: 2
   kvmha/storage/disk_switch.py: 1
 
 end date:
@@ -64,16 +64,16 @@ interval:
   kvmha/resources/drbd/peer_data_store.py: 1
   kvmha/resources/drbd/promotion_score.py: 1
   kvmha/resources/drbd/replica_state.py: 1
-  kvmha/resources/virtual_domain/agent_silence.py: 1
-  kvmha/resources/virtual_domain/awaited_guests.py: 1
-  kvmha/resources/virtual_domain/disk_move.py: 1
-  kvmha/resources/virtual_domain/guest_condition.py: 2
-  kvmha/resources/virtual_domain/io_error.py: 1
-  kvmha/resources/virtual_domain/migration_history.py: 1
-  kvmha/resources/virtual_domain/restart_count.py: 1
-  kvmha/resources/virtual_domain/service_check.py: 2
-  kvmha/resources/virtual_domain/start_time.py: 1
-  kvmha/resources/virtual_domain/start_wait.py: 1
+  kvmha/resources/virtual_domain/monitoring/agent_silence.py: 1
+  kvmha/resources/virtual_domain/starting/awaited_guests.py: 1
+  kvmha/resources/virtual_domain/disks/disk_move.py: 1
+  kvmha/resources/virtual_domain/migration/guest_condition.py: 2
+  kvmha/resources/virtual_domain/monitoring/io_error.py: 1
+  kvmha/resources/virtual_domain/migration/migration_history.py: 1
+  kvmha/resources/virtual_domain/monitoring/restart_count.py: 1
+  kvmha/resources/virtual_domain/monitoring/service_check.py: 2
+  kvmha/resources/virtual_domain/starting/start_time.py: 1
+  kvmha/resources/virtual_domain/starting/start_wait.py: 1
   kvmha/tools/libvirt/migration.py: 1
   kvmha/tools/network/service_clients.py: 3
 
@@ -83,7 +83,7 @@ due:
   kvmha/actions/replication/verify.py: 1
   kvmha/actions/replication/verify_timer.py: 1
   kvmha/alert/channels.py: 3
-  kvmha/cli/pool.py: 2
+  kvmha/cli/disks/pool.py: 2
   kvmha/cluster/state/fence_trials.py: 1
   kvmha/cluster/state/missing_files.py: 1
   kvmha/cluster/state/node_report.py: 3
@@ -140,21 +140,21 @@ shown:
   kvmha/actions/status/second_site.py: 2
   kvmha/actions/status/status_feed.py: 1
   kvmha/actions/status/status_page.py: 1
-  kvmha/cli/backup.py: 1
-  kvmha/cli/backup_files.py: 1
-  kvmha/cli/backup_recovery.py: 2
-  kvmha/cli/backup_restore.py: 2
+  kvmha/cli/backups/backup.py: 1
+  kvmha/cli/backups/backup_files.py: 1
+  kvmha/cli/backups/backup_recovery.py: 2
+  kvmha/cli/backups/backup_restore.py: 2
   kvmha/cli/drbd/heal.py: 1
-  kvmha/cli/fence.py: 1
-  kvmha/cli/guest_load.py: 1
-  kvmha/cli/guest_try.py: 1
-  kvmha/cli/log.py: 1
-  kvmha/cli/site_points.py: 1
-  kvmha/cli/site_rehearse.py: 1
-  kvmha/cli/status.py: 1
-  kvmha/cli/tasks.py: 1
-  kvmha/cli/update.py: 2
-  kvmha/cli/update_run.py: 1
+  kvmha/cli/failover/fence.py: 1
+  kvmha/cli/guests/guest_load.py: 1
+  kvmha/cli/guests/guest_try.py: 1
+  kvmha/cli/monitoring/log.py: 1
+  kvmha/cli/sites/site_points.py: 1
+  kvmha/cli/sites/site_rehearse.py: 1
+  kvmha/cli/monitoring/status.py: 1
+  kvmha/cli/monitoring/tasks.py: 1
+  kvmha/cli/maintenance/update.py: 2
+  kvmha/cli/maintenance/update_run.py: 1
   kvmha/cluster/downtime/drill_store.py: 2
   kvmha/cluster/downtime/outage_history.py: 1
   kvmha/cluster/state/check_facts.py: 2

@@ -20,8 +20,8 @@ from kvmha.host import (
     Host,
     Process,
 )
-from kvmha.policy import guest_state
-from kvmha.policy.guest import GUEST_MARK, GuestIdentity, GuestState
+from kvmha.policy.guests import guest_state
+from kvmha.policy.guests.guest import GUEST_MARK, GuestIdentity, GuestState
 from kvmha.tools.libvirt import (
     AGENT_LIMIT,
     CALL_LIMIT,

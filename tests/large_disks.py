@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from kvmha.policy.units import GIB, KIB, TIB
+from kvmha.policy.values.units import GIB, KIB, TIB
 
 SIZE = 5 * TIB
 MARK = 4 * KIB

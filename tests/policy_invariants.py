@@ -4,48 +4,41 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy import (
-    drill_gates,
-    dual_primary_rules,
-    failover,
-    fencing_proof,
-    migration_convergence,
-    migration_devices,
-    migration_prediction,
-    peer_data,
-    peer_fencing,
-    recovery_objectives,
-    survivor,
-)
+from kvmha.policy import migration_convergence, migration_prediction
+from kvmha.policy.drbd import dual_primary_rules, peer_data, peer_fencing
+from kvmha.policy.drbd.replica import DISK_PASSING, PRIMARY, WELL
+from kvmha.policy.drills import drill_gates
+from kvmha.policy.fencing import fencing_proof, survivor
+from kvmha.policy.migration import migration_devices
 from kvmha.policy.placement import admission, host_fit, loss_plans
 from kvmha.policy.placement.hosts_and_guests import MEMORY_UNKNOWN
-from kvmha.policy.replica import DISK_PASSING, PRIMARY, WELL
+from kvmha.policy.recovery import failover, recovery_objectives
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
-    from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskCopyPlan
-    from kvmha.policy.drain_plan import DrainGuest, DrainPlan
-    from kvmha.policy.drill_gates import Gate
-    from kvmha.policy.failover import FailoverOutlook
-    from kvmha.policy.fencing_proof import PathProof
+    from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.cluster.scheduler_plan import PlannedAction
+    from kvmha.policy.drbd.peer_data import NodeView, PeerDataAccount
+    from kvmha.policy.drbd.peer_fencing import PeerFencingStep
+    from kvmha.policy.drbd.promotion import PromotionScore, PromotionScores
+    from kvmha.policy.drbd.redundancy import Redundancy
+    from kvmha.policy.drbd.replica import Peer, Replica
+    from kvmha.policy.drills.drill_gates import Gate
+    from kvmha.policy.fencing.fencing_proof import PathProof
+    from kvmha.policy.fencing.survivor import SurvivorDecision
+    from kvmha.policy.migration.disk_copy_plan import DiskCopyContext, DiskCopyPlan
+    from kvmha.policy.migration.drain_plan import DrainGuest, DrainPlan
     from kvmha.policy.migration_convergence import Course, MigrationLimits, MigrationStep
     from kvmha.policy.migration_prediction import MigrationPrediction
     from kvmha.policy.migration_preflight import Preflight, PreflightContext
-    from kvmha.policy.peer_data import NodeView, PeerDataAccount
-    from kvmha.policy.peer_fencing import PeerFencingStep
     from kvmha.policy.placement.admission import Admission
     from kvmha.policy.placement.host_fit import Bins
     from kvmha.policy.placement.hosts_and_guests import LossPlan, PlacementCluster
     from kvmha.policy.placement.packing import Packing, PackingItem
-    from kvmha.policy.promotion import PromotionScore, PromotionScores
     from kvmha.policy.quorum.split import SplitJudgement
-    from kvmha.policy.recovery_objectives import RecoveryObjective
-    from kvmha.policy.redundancy import Redundancy
-    from kvmha.policy.replica import Peer, Replica
-    from kvmha.policy.scheduler_plan import PlannedAction
-    from kvmha.policy.survivor import SurvivorDecision
+    from kvmha.policy.recovery.failover import FailoverOutlook
+    from kvmha.policy.recovery.recovery_objectives import RecoveryObjective
     from kvmha.policy.timing import TimeRange
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from kvmha.host import Host
 from kvmha.lab.lab_libvirt import FILES
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 
 PROGRAMS = ("libvirtd", "virsh", "qemu-system-x86_64", "qemu-img", "unshare")
 

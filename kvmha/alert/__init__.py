@@ -7,8 +7,7 @@ the system log and the programs get every alert.
 
 from __future__ import annotations
 
-from kvmha import system_log
-from kvmha.host import CommandError
+from kvmha.host import CommandError, system_log
 from kvmha.record import Record, plain
 from kvmha.remedy import Advice, printed_remedies
 from kvmha.store.files import ALERT_PROGRAMS

@@ -10,7 +10,7 @@ import contextlib
 import os
 
 from kvmha.host import Host
-from kvmha.policy.units import HOUR_S
+from kvmha.policy.values.units import HOUR_S
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.store.files import DRILL_OBSERVER, FENCINGS

@@ -10,8 +10,8 @@ import contextlib
 import functools
 
 from kvmha.host import CommandError
-from kvmha.policy.secret_names import hide_addresses
-from kvmha.policy.units import HOUR_S
+from kvmha.policy.cluster.secret_names import hide_addresses
+from kvmha.policy.values.units import HOUR_S
 from kvmha.record import plain
 from kvmha.remedy import printed_remedies
 from kvmha.store.file_row import File

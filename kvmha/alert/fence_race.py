@@ -15,13 +15,12 @@ import threading
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from kvmha import system_log
 from kvmha.alert import silent_devices
 from kvmha.errors import UserError
-from kvmha.host import SIGKILL, CommandError, Host
+from kvmha.host import SIGKILL, CommandError, Host, system_log
 from kvmha.nodes import fencing_request
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.network_links import why_link_cut
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.networks.network_links import why_link_cut
 from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.linux import processes
 from kvmha.tools.network import network_path, rtnetlink
@@ -79,8 +78,8 @@ def _give_way_in_split(host: Host) -> None:
 def is_to_lose(facts: Facts, snapshot: ClusterSnapshot, here: str, peer: str) -> bool:
     """Tell whether a node gives way: the one whose own fencing is delayed less."""
     from kvmha.cluster.facts.fence_levels import list_levels
-    from kvmha.policy.failover import priority_delay
-    from kvmha.policy.fencing_levels import predict_course
+    from kvmha.policy.fencing.fencing_levels import predict_course
+    from kvmha.policy.recovery.failover import priority_delay
 
     def rank(node: str, rival: str) -> tuple[float, str]:
         delay_s = predict_course(list_levels(facts, node)).wait_s
@@ -155,7 +154,7 @@ def _wait_for_turn(host: Host, facts: Facts, peer: str) -> None:
 def _has_working_agent(host: Host, facts: Facts, peer: str) -> bool:
     """Tell whether one of the peer's devices answers its agent."""
     from kvmha.cluster.state import fence_trials
-    from kvmha.policy.fencing_proof import FAILED
+    from kvmha.policy.fencing.fencing_proof import FAILED
 
     paths = [path for path in fence_trials.fence_paths(facts) if path.target == peer]
     return not paths or any(trial.state != FAILED for trial in fence_trials.try_paths(host, facts, paths, count=1))

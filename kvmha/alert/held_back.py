@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from kvmha import alert
 from kvmha.alert import Alert, channels
 from kvmha.host import CommandError, Host
-from kvmha.policy.formats import format_count
+from kvmha.policy.values.formats import format_count
 from kvmha.store.file_row import File
 from kvmha.tools import alert_conf
 from kvmha.tools.alert_conf import Channels

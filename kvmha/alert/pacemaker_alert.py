@@ -14,7 +14,7 @@ from kvmha import alert, module_finder
 from kvmha.alert import Alert
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.policy.guest_state import PAUSED_ON_PURPOSE
+from kvmha.policy.guests.guest_state import PAUSED_ON_PURPOSE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

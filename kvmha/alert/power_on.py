@@ -29,7 +29,7 @@ from kvmha.alert import Alert, boot_loop, transient_standby
 from kvmha.errors import UserError
 from kvmha.host import NOTE_LIMIT_S, CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy.power_agents import POWER_ON_NODES, power_on_error
+from kvmha.policy.fencing.power_agents import POWER_ON_NODES, power_on_error
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.attributes import SHUTTING_DOWN, UPS_STANDBY
 from kvmha.store.files import POWER_ON_NOTES, STANDBY_NOTES

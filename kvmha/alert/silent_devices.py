@@ -49,7 +49,7 @@ def are_silent(host: Host, devices: Iterable[FenceDevice]) -> bool:
 def is_each_level_silent(host: Host, facts: Facts, node: str) -> bool:
     """Tell whether each level that could fence a node has a silent device."""
     from kvmha.cluster.facts import fence_levels
-    from kvmha.policy.fencing_levels import NODE_LOST
+    from kvmha.policy.fencing.fencing_levels import NODE_LOST
 
     needed = [
         {device.address for device in fence_levels.get_configured(facts, level.acting)} - {""}

@@ -39,7 +39,7 @@ CALLS = {
     "drill-revert": "kvmha.features.drill.faults.node_fault",
     "drill-send-packets": "kvmha.features.drill.faults.load",
     "fence-prove": "kvmha.features.drill.fence_proof",
-    "guest-console": "kvmha.cli.guest_console",
+    "guest-console": "kvmha.cli.guests.guest_console",
     "guest-disks-and-secrets": "kvmha.actions.admission.same_things",
     "host-facts": "kvmha.cluster.state.own_facts",
     "image-catch-up": "kvmha.actions.images.catch_up",

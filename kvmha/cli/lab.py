@@ -13,7 +13,7 @@ from kvmha.cli.arguments import add_change_options
 from kvmha.cli.lab_progress import PhaseTimes, progress_printer
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.host import Host
-from kvmha.policy.formats import format_list
+from kvmha.policy.values.formats import format_list
 
 if TYPE_CHECKING:
     from kvmha.lab.lab import Lab

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cli.output import start_report
 from kvmha.errors import UserError
-from kvmha.policy.blackout import Blackout, find_problems
+from kvmha.policy.drills.blackout import Blackout, find_problems
 from kvmha.record import plain
 
 if TYPE_CHECKING:

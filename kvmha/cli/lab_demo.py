@@ -14,7 +14,7 @@ from kvmha.record import plain
 
 if TYPE_CHECKING:
     from kvmha.lab.demo import DemoOutcome
-    from kvmha.policy.failover_timeline import Moment
+    from kvmha.policy.recovery.failover_timeline import Moment
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -16,9 +16,8 @@ import os
 import sys
 
 import kvmha
-from kvmha import running_command
 from kvmha.errors import PREFIX, UserError, describe_error
-from kvmha.host import SIGPIPE, CommandError, CommandMissing, Host
+from kvmha.host import SIGPIPE, CommandError, CommandMissing, Host, running_command
 from kvmha.remedy import with_remedy
 
 TYPE_CHECKING = False

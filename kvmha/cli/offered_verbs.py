@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.formats import format_list
+from kvmha.policy.values.formats import format_list
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.formats import format_list
+from kvmha.policy.values.formats import format_list
 from kvmha.tools.domain import parse_identity, parse_nvram, parse_tree
 from kvmha.tools.linux import mountinfo
 

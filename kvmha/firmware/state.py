@@ -9,8 +9,8 @@ from kvmha.firmware import copies, paths
 from kvmha.firmware.copies import LocalCopies
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
-from kvmha.policy import firmware_copies
-from kvmha.policy.firmware_copies import FirmwareRecord
+from kvmha.policy.guests import firmware_copies
+from kvmha.policy.guests.firmware_copies import FirmwareRecord
 from kvmha.remedy import advise, with_remedy
 from kvmha.storage.guest_user import find_guest_user
 from kvmha.store.blocks import FIRMWARE

@@ -18,7 +18,7 @@ from kvmha.lab.guest_service import PORT
 from kvmha.lab.lab import Lab
 from kvmha.lab.plan import LabError
 from kvmha.lab.process_watch import ProcessWatch
-from kvmha.policy.blackout import Blackout, GuestTimes
+from kvmha.policy.drills.blackout import Blackout, GuestTimes
 from kvmha.remedy import advise
 from kvmha.tools.network import netns
 from kvmha.tools.network.service_clients import SERVICE, Clients, ProbeTarget

@@ -10,9 +10,9 @@ from kvmha.lab.cluster_setup import FLOATING_IP
 from kvmha.lab.failover_observer import FailoverObserver
 from kvmha.lab.lab import Lab
 from kvmha.lab.plan import LabError
-from kvmha.policy import failover_timeline as timeline
-from kvmha.policy.failover_timeline import Moment, Observations
-from kvmha.policy.formats import format_list
+from kvmha.policy.recovery import failover_timeline as timeline
+from kvmha.policy.recovery.failover_timeline import Moment, Observations
+from kvmha.policy.values.formats import format_list
 from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker import crm_mon

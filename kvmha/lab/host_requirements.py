@@ -8,7 +8,7 @@ import tempfile
 from kvmha.host import CommandError, Host
 from kvmha.lab import image, redfish, uml, vagrant, vagrant_box
 from kvmha.lab.plan import CONTAINER, SIZES, UML, VAGRANT, LabPlan, cache_folder
-from kvmha.policy.units import GIB, MIB
+from kvmha.policy.values.units import GIB, MIB
 
 NODE_MEMORY = GIB
 LAB_SPACE = GIB

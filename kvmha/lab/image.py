@@ -17,7 +17,7 @@ from kvmha.host import CommandTimeout, Host
 from kvmha.lab import command_output, image_packages, initramfs
 from kvmha.lab.lock import Lock
 from kvmha.lab.plan import LabError, cache_folder, state_folder
-from kvmha.policy.units import GIB
+from kvmha.policy.values.units import GIB
 from kvmha.record import Record
 
 Progress = Callable[[str, str], None]

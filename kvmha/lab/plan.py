@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 
 from kvmha.errors import UserError
-from kvmha.policy.formats import format_list
+from kvmha.policy.values.formats import format_list
 from kvmha.record import Record
 
 pass

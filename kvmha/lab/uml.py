@@ -23,7 +23,7 @@ from kvmha.lab.guest import domain_xml
 from kvmha.lab.image import Image
 from kvmha.lab.node_base import NodeBase
 from kvmha.lab.plan import GuestPlan, LabError, LabPlan, NodePlan
-from kvmha.policy.units import MIB
+from kvmha.policy.values.units import MIB
 from kvmha.remedy import advise
 
 MEMORY_MIB = 1536

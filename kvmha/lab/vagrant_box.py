@@ -13,7 +13,7 @@ from kvmha.lab import command_output, image_packages
 from kvmha.lab.image import BUILD_TIMEOUT_S, Progress, ProgressReader, disk_space_error, isolated_argv, proxies
 from kvmha.lab.lock import Lock
 from kvmha.lab.plan import LabError, cache_folder
-from kvmha.policy.units import GIB
+from kvmha.policy.values.units import GIB
 from kvmha.record import Record
 
 BOX_SPACE = 8 * GIB

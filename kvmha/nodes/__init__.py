@@ -7,7 +7,7 @@ compared with the names of nodes, or stored as one, comes from here.
 from __future__ import annotations
 
 from kvmha.host import CommandError
-from kvmha.policy.peer_data import is_same_node
+from kvmha.policy.drbd.peer_data import is_same_node
 from kvmha.tools.corosync import corosync_conf
 
 TYPE_CHECKING = False

@@ -12,8 +12,7 @@ import contextlib
 import functools
 import posix
 
-from kvmha import system_log
-from kvmha.host import CommandError, CommandFailed, Host
+from kvmha.host import CommandError, CommandFailed, Host, system_log
 from kvmha.store.files import FENCING_REQUEST_LOCK, FENCING_WATCH_LOCK
 from kvmha.tools.pacemaker import lost_nodes
 

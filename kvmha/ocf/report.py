@@ -57,7 +57,7 @@ class Report(Record):
 
     def log(self, text: str, *, warning: bool = False) -> None:
         """Write to the system log. A healthy monitor never does."""
-        from kvmha import system_log
+        from kvmha.host import system_log
 
         resource = self.instance.partition(":")[0]
         fields = {

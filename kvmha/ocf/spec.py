@@ -12,7 +12,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from kvmha.policy.cluster_snapshot import ResourceRole
+    from kvmha.policy.cluster.cluster_snapshot import ResourceRole
 
 # The words that ocf_is_true knows (resource-agents, ocf-shellfuncs), whatever their case, and their opposites. A word
 # that is neither is an error here, where the shell reads it as "no".

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import posix
 
-from kvmha import dates
-from kvmha.host import CommandError
+from kvmha.host import CommandError, dates
 from kvmha.ocf.spec import Param, parse_params
 
 TYPE_CHECKING = False

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import math
 
-from kvmha.policy.formats import format_count
-from kvmha.policy.median import median
 from kvmha.policy.migration_convergence import post_copy_s
+from kvmha.policy.values.formats import format_count
+from kvmha.policy.values.median import median
 from kvmha.record import Record
 
 TYPE_CHECKING = False

@@ -7,10 +7,11 @@ there before any memory flows, and a move that fails then leaves the guest runni
 
 from __future__ import annotations
 
-from kvmha.policy import manual_bans, migration_path
-from kvmha.policy.formats import format_mib
-from kvmha.policy.guest_state import PAUSED_BY_IO_ERROR
-from kvmha.policy.migration_devices import (
+from kvmha.policy.cluster import manual_bans
+from kvmha.policy.guests.guest_state import PAUSED_BY_IO_ERROR
+from kvmha.policy.hosts.processors import format_features
+from kvmha.policy.migration import migration_path
+from kvmha.policy.migration.migration_devices import (
     ALLOWS,
     COLD,
     DEPENDS,
@@ -23,7 +24,7 @@ from kvmha.policy.migration_devices import (
     MigrationVerdict,
     judge_devices,
 )
-from kvmha.policy.preflight_context import (
+from kvmha.policy.migration.preflight_context import (
     BACKUP,
     LESS,
     MORE,
@@ -37,8 +38,8 @@ from kvmha.policy.preflight_context import (
     PreflightContext,
     SchedulerPlacement,
 )
-from kvmha.policy.processors import format_features
-from kvmha.policy.vlan_bridges import find_needed
+from kvmha.policy.networks.vlan_bridges import find_needed
+from kvmha.policy.values.formats import format_mib
 from kvmha.remedy import about, advise, with_remedy
 
 __all__ = [

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from kvmha.host import CommandFailed, Host, ending_with_us
-from kvmha.policy import byte_ranges
+from kvmha.policy.backups import byte_ranges
 from kvmha.record import Record
 from kvmha.tools.qemu import qemu_block, qemu_img
 from kvmha.tools.qemu.qemu_block import BlockAccess

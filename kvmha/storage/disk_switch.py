@@ -10,8 +10,8 @@ Invariant: the guest is resumed only on the disk that its definition names, and 
 from __future__ import annotations
 
 from kvmha.host import CommandError, Host
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.pools import MADE, PoolDisk
+from kvmha.policy.disks.pools import MADE, PoolDisk
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI, DiskChanges

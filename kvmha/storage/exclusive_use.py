@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.host import Host
-from kvmha.policy.guest_claims import STANDS_ON, Claim
+from kvmha.policy.guests.guest_claims import STANDS_ON, Claim
 from kvmha.storage.disks import find_disks
 from kvmha.storage.image_files import read_named_files
 from kvmha.tools.block import block_device

@@ -6,7 +6,7 @@ lock the guest's images, nor swtpm its state. kvmha waits for that, and never br
 
 from __future__ import annotations
 
-from kvmha.policy.start_checks import NFS_LEASE_S
+from kvmha.policy.guests.start_checks import NFS_LEASE_S
 from kvmha.storage.disks import find_written_disks
 from kvmha.tools.linux import mountinfo
 

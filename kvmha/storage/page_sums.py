@@ -9,7 +9,7 @@ import zlib
 from collections.abc import Iterable
 
 from kvmha.host import Host
-from kvmha.policy.units import KIB, MIB
+from kvmha.policy.values.units import KIB, MIB
 
 PAGE = 4 * KIB
 STEP = MIB

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.host import CommandTimeout
-from kvmha.policy.disk_places import OWN, SHARED
+from kvmha.policy.disks.disk_places import OWN, SHARED
 from kvmha.storage.disks import WrittenDisk, find_written_disks
 from kvmha.storage.image_files import read_parts
 from kvmha.tools.block import block_device

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from kvmha import DRBD_MAJOR
 from kvmha.host import CommandError, Host
-from kvmha.policy import byte_ranges
-from kvmha.policy.byte_ranges import Ranges
-from kvmha.policy.replica import PRIMARY, Replica, Volume
+from kvmha.policy.backups import byte_ranges
+from kvmha.policy.backups.byte_ranges import Ranges
+from kvmha.policy.drbd.replica import PRIMARY, Replica, Volume
 from kvmha.record import Record
 from kvmha.tools import drbd
 from kvmha.tools.block import block_device, lvm

@@ -6,12 +6,12 @@ A decision that cannot be written holds all the same; the system's log then has 
 from __future__ import annotations
 
 import kvmha
-from kvmha import dates, system_log
 from kvmha.errors import UserError, cannot_read
+from kvmha.host import dates, system_log
 from kvmha.nodes import own_name
-from kvmha.policy import decisions
-from kvmha.policy.decision_migration import migrate_object
-from kvmha.policy.decisions import Decision, encode_value, parse_decision
+from kvmha.policy.journal import decisions
+from kvmha.policy.journal.decision_migration import migrate_object
+from kvmha.policy.journal.decisions import Decision, encode_value, parse_decision
 from kvmha.remedy import advise
 from kvmha.store.files import DECISIONS
 

@@ -9,8 +9,7 @@ from __future__ import annotations
 import itertools
 import re
 
-from kvmha import dates
-from kvmha.host import CommandError, CommandFailed, CommandMissing, CommandTimeout
+from kvmha.host import CommandError, CommandFailed, CommandMissing, CommandTimeout, dates
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 
-from kvmha.policy.secret_names import HIDDEN, hide_addresses, is_secret
+from kvmha.policy.cluster.secret_names import HIDDEN, hide_addresses, is_secret
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

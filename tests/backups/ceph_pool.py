@@ -12,7 +12,7 @@ from kvmha.actions.pools.folder_storage import FolderStorage
 from kvmha.actions.pools.rbd_storage import RbdStorage
 from kvmha.cluster.description.fields import Pool
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.pools import READY, PoolDisk
+from kvmha.policy.disks.pools import READY, PoolDisk
 from tests import private_libvirt
 from tests.backups.guest import MIB
 from tests.private_ceph import running_ceph

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha import alert, system_log
+from kvmha import alert
 from kvmha.cluster.state import cluster_source, steady_clock
 from kvmha.features.backup import proof_schedule
+from kvmha.host import system_log
 from tests import backup_workplace, private_libvirt
 from tests.backups.guest import Guest
 from tests.zoo.one_node import one_node

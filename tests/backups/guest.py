@@ -16,7 +16,7 @@ from lxml import etree
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.cluster.description import stored_description
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from tests import private_libvirt
 from tests.backup_workplace import Workplace
 from tests.zoo.animals import FOLDER

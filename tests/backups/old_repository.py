@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 
 from kvmha.features.backup import run
-from kvmha.policy.backup_plan import BackupSettings
+from kvmha.policy.backups.backup_plan import BackupSettings
 from tests import private_libvirt
 from tests.backup_workplace import Workplace
 from tests.contract.test_backup_proof import WRITER

@@ -10,7 +10,7 @@ import pytest
 from kvmha.actions.pools import rbd_storage
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.policy.pools import MADE
+from kvmha.policy.disks.pools import MADE
 from kvmha.tools.ceph import cluster
 from kvmha.tools.qemu import internal_snapshots
 from tests import kills

@@ -15,7 +15,7 @@ from kvmha.actions.backup_store.catalog import find_backups
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.actions.backup_store.served_disks import served_disks
 from kvmha.features.backup.backup_job import open_running_view
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.storage import layers
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.qemu import qemu_nbd

@@ -8,8 +8,8 @@ from kvmha.actions.backup_store import differences, disk_comparison
 from kvmha.actions.backup_store.changes_receiver import ChangesReceiver
 from kvmha.actions.backup_store.store import Preparation, store_view
 from kvmha.host import Host
-from kvmha.policy import byte_ranges
-from kvmha.policy.units import GIB, MIB, TIB
+from kvmha.policy.backups import byte_ranges
+from kvmha.policy.values.units import GIB, MIB, TIB
 from kvmha.storage import copier, layers
 from kvmha.storage.copier import DiskImage, Piece
 from kvmha.tools.libvirt import CopyCancelled, NodeFiles

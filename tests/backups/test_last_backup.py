@@ -11,14 +11,13 @@ import uuid
 
 import pytest
 
-from kvmha import system_log
 from kvmha.actions.backup_store import cluster_records, store
 from kvmha.actions.backup_store.stored_guest import read_stored_guest
 from kvmha.cluster.description import stored_description
 from kvmha.errors import UserError
 from kvmha.features.backup import last_backup, machine_backup, run
 from kvmha.features.backup.leaving_guest import LeavingGuest
-from kvmha.host import CommandError
+from kvmha.host import CommandError, system_log
 from kvmha.store.files import BACKUP_LOCK
 from kvmha.tools.pacemaker.cib import kept_stopped
 from tests import private_libvirt

@@ -11,7 +11,7 @@ import pytest
 from kvmha.actions.backup_store import differences
 from kvmha.actions.backup_store.catalog import find_backups
 from kvmha.features.site.pull import open_other
-from kvmha.policy.site import SiteSettings
+from kvmha.policy.sites.site import SiteSettings
 from tests.backups.ceph_pool import CEPH, ceph_of
 from tests.conftest import CHECKOUT
 from tests.lab import typed_page

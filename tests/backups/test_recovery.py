@@ -13,14 +13,15 @@ from xml.etree import ElementTree
 
 import pytest
 
-from kvmha import alert, system_log
+from kvmha import alert
 from kvmha.actions.backup_store import cluster_records, store
 from kvmha.actions.pools.folder_storage import FolderStorage
 from kvmha.cluster.description import cluster_yaml, stored_description
 from kvmha.cluster.state import cluster_source
 from kvmha.features.backup import proof_schedule
 from kvmha.features.restore import guest_restore
-from kvmha.policy.site import Replica, SiteState
+from kvmha.host import system_log
+from kvmha.policy.sites.site import Replica, SiteState
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks, site_records
 from kvmha.tools.qemu.qemu_nbd import OpenImage

@@ -10,11 +10,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from kvmha import system_log
 from kvmha.actions.backup_store.repository import refuse_unwritable
 from kvmha.actions.backup_store.stored_disks import restore_disk
 from kvmha.features.backup import removal
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandTimeout, system_log
 from kvmha.tools.restic import RepositoryDamagedError, RepositoryLockedError, Restic, ResticError
 from kvmha.tools.restic.process import WATCH_INTERVAL
 from tests.backup_workplace import MIB, Workplace, missing_parts

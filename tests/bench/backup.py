@@ -24,7 +24,7 @@ from rich.table import Table
 from kvmha.actions.backup_store.store import store_view
 from kvmha.errors import UserError
 from kvmha.features.backup.backup_job import Base, open_running_view
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record, plain
 from tests import private_libvirt
 from tests.backup_workplace import MIB, Workplace, missing_parts

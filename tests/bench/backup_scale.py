@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.store import store_view
 from kvmha.features.backup.backup_job import Base, open_running_view
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record
 from tests import private_libvirt
 from tests.backup_workplace import MIB, Workplace

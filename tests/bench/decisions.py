@@ -42,7 +42,7 @@ from tests import pacemaker
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from kvmha.policy.cluster_snapshot import ClusterSnapshot
+    from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 
 SIZES = ((3, 30), (8, 200), (32, 2000))
 GROWTH = ((32, 500), (32, 1000), (32, 2000), (32, 4000))

@@ -11,7 +11,7 @@ from kvmha.lab.failover_observer import FailoverObserver
 from kvmha.lab.guest import CONFIG_FOLDER, parse_answer
 from kvmha.lab.guest_service import PORT
 from kvmha.lab.plan import LabError
-from kvmha.policy.failover_timeline import longest_gap
+from kvmha.policy.recovery.failover_timeline import longest_gap
 from kvmha.record import Record
 from kvmha.tools.pacemaker import crm_mon
 from tests.lab.root_qemu import set_qemu_as_root

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.lab.failover_observer import FailoverObserver
 from kvmha.lab.plan import LabError
-from kvmha.policy import failover_timeline as timeline
+from kvmha.policy.recovery import failover_timeline as timeline
 from kvmha.record import Record
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.systemd import cluster_log

@@ -12,7 +12,7 @@ import pytest
 from kvmha.actions.guest_data.guest_view import ViewError, ViewInterruptedError
 from kvmha.features.backup.backup_job import Base, open_running_view
 from kvmha.host import Host
-from kvmha.resources.virtual_domain.domain_jobs import clear_jobs
+from kvmha.resources.virtual_domain.migration.domain_jobs import clear_jobs
 from kvmha.tools.libvirt import Libvirt, backup
 from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.qemu import qemu_img, qemu_process

@@ -20,9 +20,9 @@ from kvmha.features.backup import proof
 from kvmha.host import Host
 from kvmha.lab import guest as lab_guest
 from kvmha.lab import image, initramfs
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.backups.backup_records import ANSWERS, BOOTED, FAILED
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.store.files import MEMORY_CLAIMS
 from kvmha.tools.libvirt import Libvirt
 from kvmha.tools.network import dnsmasq, netns

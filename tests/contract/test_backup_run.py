@@ -12,8 +12,8 @@ from kvmha.actions.guest_data.guest_view import ViewInterruptedError
 from kvmha.cluster.state import cluster_source
 from kvmha.features.backup import run
 from kvmha.host import Completed, Host
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Resource
 from tests import private_libvirt
 
 pytestmark = [

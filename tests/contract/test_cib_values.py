@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.policy.cluster_snapshot import parse_score
+from kvmha.policy.cluster.cluster_snapshot import parse_score
 from kvmha.tools.pacemaker import cib
 
 pytestmark = pytest.mark.pacemaker_tools

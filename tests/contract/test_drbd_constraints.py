@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kvmha.host import Host
-from kvmha.policy.promotion import FAILED_IN_USE
+from kvmha.policy.drbd.promotion import FAILED_IN_USE
 from kvmha.tools.pacemaker import cib, promotion_constraints
 from kvmha.tools.pacemaker.cib import editor, move_constraint
 

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.dual_primary_rules import why_not_allow, why_not_promote_target
-from kvmha.policy.peer_data import PeerDataAccount, update_knowledge
-from kvmha.policy.promotion import PromotionScores, score_replica
-from kvmha.policy.replica import FAILED, REDUCED, WELL, judge_health
+from kvmha.policy.drbd.dual_primary_rules import why_not_allow, why_not_promote_target
+from kvmha.policy.drbd.peer_data import PeerDataAccount, update_knowledge
+from kvmha.policy.drbd.promotion import PromotionScores, score_replica
+from kvmha.policy.drbd.replica import FAILED, REDUCED, WELL, judge_health
 from kvmha.tools.drbd import parse_events
 from tests import policy_invariants
 from tests.drbd_recordings import RECORDED, VERSIONS, recorded

@@ -10,8 +10,8 @@ import pytest
 
 from kvmha.cluster.state.node_bridges import gather_bridges
 from kvmha.host import Host
-from kvmha.policy import vlan_bridges
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.networks import vlan_bridges
 from kvmha.tools.network import guest_networks, guest_ports, rtnetlink
 from kvmha.tools.qemu import qemu_process
 from tests import private_libvirt

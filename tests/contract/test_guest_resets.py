@@ -9,8 +9,8 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab import guest as lab_guest
 from kvmha.lab import image
-from kvmha.policy.guest import GuestIdentity
-from kvmha.resources.virtual_domain import last_reset
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.resources.virtual_domain.monitoring import last_reset
 from kvmha.tools.domain import new_machine
 from kvmha.tools.libvirt import domain_log
 from kvmha.tools.qemu import qemu_process

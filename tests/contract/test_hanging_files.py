@@ -23,7 +23,7 @@ UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
 STUCK = """
 import os, subprocess, sys
 from kvmha.host import SIGKILL, UNREADABLE, Host
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.qemu import qemu_process
 folder, uuid = sys.argv[1:]
 qemu_process.STATUS_FOLDER = folder

@@ -17,9 +17,9 @@ from kvmha.features.apply.apply_plan import EMPTY_CIB
 from kvmha.features.reconcile import has_work, run, triggers
 from kvmha.features.reconcile.observer import Observer
 from kvmha.host import Host
-from kvmha.policy import pool_state, thin_room
-from kvmha.policy.guest import NO_ROOM_MARK, SHUTDOWN_MARK
-from kvmha.policy.pool_state import PoolProblem, PoolSample
+from kvmha.policy.disks import pool_state, thin_room
+from kvmha.policy.disks.pool_state import PoolProblem, PoolSample
+from kvmha.policy.guests.guest import NO_ROOM_MARK, SHUTDOWN_MARK
 from kvmha.store import attributes, blocks
 from kvmha.store.files import PACEMAKER_SENT_ALERTS, POOL_SAMPLES, POWER_ON_NOTES, STANDBY_NOTES, THIN_METADATA
 from kvmha.tools.pacemaker import cib, first_cib, node_clocks

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.policy import holds as kinds
+from kvmha.policy.cluster import holds as kinds
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import holds
 from kvmha.tools.pacemaker.cib.holds import CibHold

@@ -12,8 +12,8 @@ import pytest
 from kvmha.actions.images import formats
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy import boot_choice
-from kvmha.policy.units import MIB
+from kvmha.policy.imports import boot_choice
+from kvmha.policy.values.units import MIB
 
 pytestmark = pytest.mark.skipif(not shutil.which("qemu-img"), reason="not installed: qemu-img")
 

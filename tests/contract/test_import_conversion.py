@@ -9,8 +9,8 @@ import pytest
 from kvmha.actions.pools.disk_element import make_disk_element
 from kvmha.features.imports import imported_disks, node_fit
 from kvmha.host import Host
-from kvmha.policy.foreign_machine import connect_cards
-from kvmha.policy.vmware_devices import AS_IS, VIRTIO, choose_devices
+from kvmha.policy.imports.foreign_machine import connect_cards
+from kvmha.policy.imports.vmware_devices import AS_IS, VIRTIO, choose_devices
 from kvmha.tools.domain import imported_definition, new_machine
 from kvmha.tools.vmware import vmx
 from tests import boot_disks

@@ -17,7 +17,7 @@ import pytest
 from kvmha.actions.images import examination
 from kvmha.features.imports import source_disks, source_files, sources
 from kvmha.host import Host
-from kvmha.policy.foreign_machine import SourceError
+from kvmha.policy.imports.foreign_machine import SourceError
 from kvmha.storage import copier
 from kvmha.tools.proxmox import commands, firmware_volumes
 from kvmha.tools.qemu.qemu_block import BlockAccess

@@ -20,7 +20,7 @@ from kvmha.cluster.state.cluster import gather_snapshot
 from kvmha.cluster.state.constraint_trial import with_scheduler
 from kvmha.host import Host
 from kvmha.policy import protection
-from kvmha.policy.node_facts import GuestDefinition, NodeFacts
+from kvmha.policy.hosts.node_facts import GuestDefinition, NodeFacts
 from kvmha.tools.pacemaker import cib as cib_tools
 from kvmha.tools.pacemaker import crm_simulate
 from tests import layouts

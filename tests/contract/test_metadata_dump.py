@@ -7,8 +7,8 @@ import shutil
 import pytest
 
 from kvmha.host import Host
-from kvmha.policy import byte_ranges
-from kvmha.policy.units import KIB, MIB, TIB
+from kvmha.policy.backups import byte_ranges
+from kvmha.policy.values.units import KIB, MIB, TIB
 from kvmha.tools.drbd import generation, metadata_dump
 from kvmha.tools.drbd.metadata_dump import BITMAP_OFFSET, BITMAP_RATIO, MOST_PARTS, WORD
 

@@ -8,9 +8,9 @@ import signal
 
 import pytest
 
-from kvmha import system_log
 from kvmha.features.site import arrival
-from kvmha.policy.site import SiteSettings
+from kvmha.host import system_log
+from kvmha.policy.sites.site import SiteSettings
 from tests import private_libvirt
 from tests.conftest import CHECKOUT
 from tests.lab import typed_page

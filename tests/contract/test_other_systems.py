@@ -19,7 +19,7 @@ from kvmha.features.apply.host_survey import HostSurvey
 from kvmha.host import Host
 from kvmha.lab.image import isolated_argv
 from kvmha.nodes import calls
-from kvmha.policy import offered_devices, vmware_devices
+from kvmha.policy.imports import offered_devices, vmware_devices
 from kvmha.remedy import remedies_of
 from kvmha.tools.proxmox import guest_conf
 from kvmha.tools.qemu import qemu_devices

@@ -9,8 +9,8 @@ import pytest
 
 from kvmha.actions.admission import libvirt_access
 from kvmha.host import Host
-from kvmha.policy import cluster_processor
-from kvmha.policy.processors import Cpu, CpuComparison, list_features
+from kvmha.policy.hosts import cluster_processor
+from kvmha.policy.hosts.processors import Cpu, CpuComparison, list_features
 from kvmha.tools.domain import differences
 from kvmha.tools.domain.processor import format_cpu, parse_cpu, set_cpu, set_machine
 from tests import kvm

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.policy.guest import GuestIdentity, GuestState
+from kvmha.policy.guests.guest import GuestIdentity, GuestState
 from kvmha.tools.domain.disks import parse_lasting_disks
 from kvmha.tools.pacemaker.crm_mon import PENDING_ROLES, parse
 from kvmha.tools.qemu.qemu_process import HEAD_BYTES, parse_cmdline, parse_disks, parse_status

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from kvmha.cli import main
-from kvmha.policy import decision_migration, decision_tags, decisions
+from kvmha.policy.journal import decision_migration, decision_tags, decisions
 from kvmha.store.files import DECISIONS
 from tests.fakes import FakeHost
 

@@ -12,7 +12,7 @@ import pytest
 from kvmha.cli.main import main
 from kvmha.features.metrics.samples import Samples, render
 from kvmha.features.metrics.table import HISTOGRAM, METRICS
-from kvmha.policy.histogram import make_histogram
+from kvmha.policy.values.histogram import make_histogram
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.libvirt.statistics import DomainStatistics, StatisticsReader
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate

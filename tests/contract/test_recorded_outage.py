@@ -13,7 +13,7 @@ from kvmha.cluster.downtime import outage_history
 from kvmha.cluster.downtime.outage_history import NodeOutages
 from kvmha.features.drill import evaluation
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.recovery_objectives import MeasuredRecovery
+from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery
 from kvmha.store.files import OUTAGES
 from kvmha.tools import ssh
 from kvmha.tools.systemd import cluster_log

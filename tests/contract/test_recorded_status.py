@@ -24,7 +24,7 @@ from rich.console import Console
 from kvmha.cli.main import main
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.whatif import simulation
-from kvmha.policy.backup_records import BackupRecord, format_record
+from kvmha.policy.backups.backup_records import BackupRecord, format_record
 from kvmha.policy.protection import BAD, REDUCED, WELL
 from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib, crm_simulate

@@ -13,7 +13,8 @@ import pytest
 from kvmha.features.adopt import adopt_parameters
 from kvmha.host import Host
 from kvmha.ocf.env import OcfEnv
-from kvmha.resources.virtual_domain import VirtualDomain, migration_parameters
+from kvmha.resources.virtual_domain import VirtualDomain
+from kvmha.resources.virtual_domain.migration import migration_parameters
 from kvmha.resources.virtual_domain.params import PARAMS
 
 pytestmark = pytest.mark.pacemaker_tools

@@ -15,7 +15,7 @@ from kvmha.cluster.description import cluster_yaml, render, stored_description
 from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.features.metrics import protection_collector, site_collector
 from kvmha.features.metrics.samples import Samples
-from kvmha.policy.site import Pull, Replica, SiteState
+from kvmha.policy.sites.site import Pull, Replica, SiteState
 from kvmha.store import blocks
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib

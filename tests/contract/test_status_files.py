@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.policy.guest import GuestIdentity, GuestState
-from kvmha.policy.guest_state import DEGRADED, FAILED, RUNNING, judge_state
+from kvmha.policy.guests.guest import GuestIdentity, GuestState
+from kvmha.policy.guests.guest_state import DEGRADED, FAILED, RUNNING, judge_state
 from kvmha.tools.qemu.qemu_process import STATUS_FOLDER, read_operation
 from tests.fakes import FakeHost
 

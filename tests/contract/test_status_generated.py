@@ -21,7 +21,7 @@ from kvmha.cluster.whatif.simulation import Simulation
 from kvmha.errors import UserError
 from kvmha.features.metrics import protection_collector
 from kvmha.features.metrics.samples import Samples
-from kvmha.policy import fencing_proof
+from kvmha.policy.fencing import fencing_proof
 from kvmha.store.attributes import FENCE_TRIALS
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import editor, simulated_events

@@ -12,7 +12,7 @@ from kvmha.cluster.description import cluster_yaml
 from kvmha.cluster.state import stopped_resources
 from kvmha.features.apply import apply_plan, apply_steps
 from kvmha.host import Host
-from kvmha.policy.cluster_snapshot import UNCOUNTED
+from kvmha.policy.cluster.cluster_snapshot import UNCOUNTED
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import difference, editor
 

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha.features.reconcile import transition_loops
-from kvmha.policy.holds import DEFERRED_START
-from kvmha.policy.scheduler_plan import list_stuck
+from kvmha.policy.cluster.holds import DEFERRED_START
+from kvmha.policy.cluster.scheduler_plan import list_stuck
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import editor
 from tests.contract import test_drbd_constraints as constraints

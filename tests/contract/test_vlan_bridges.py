@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from kvmha.lab import initramfs
-from kvmha.policy import vlan_bridges
+from kvmha.policy.networks import vlan_bridges
 from kvmha.tools.libvirt import hook
 from kvmha.tools.network import bridges
 from tests import kvm, private_libvirt

@@ -13,7 +13,7 @@ from kvmha.cli.main import main
 from kvmha.cluster.description import cluster_yaml, render
 from kvmha.cluster.state.cluster import gather_snapshot
 from kvmha.host import Host
-from kvmha.policy import start_files
+from kvmha.policy.guests import start_files
 from kvmha.store import decision_journal
 from kvmha.store.attributes import START_FILES
 from kvmha.store.files import DECISIONS

@@ -11,7 +11,7 @@ from kvmha.actions.pools import disk_users
 from kvmha.actions.pools.rbd_storage import RbdStorage
 from kvmha.cluster.description import stored_description
 from kvmha.features.guests import create
-from kvmha.policy.pools import READY
+from kvmha.policy.disks.pools import READY
 from kvmha.tools.pacemaker import cib
 from tests import private_libvirt
 from tests.backups import ceph_pool

@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from kvmha.policy import pools
+from kvmha.policy.disks import pools
 from tests.disks.keeper import MIB, RECORD, disk_xml
 from tests.zoo.animals import FOLDER
 from tests.zoo.one_node import loop_device

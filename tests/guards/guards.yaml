@@ -10,7 +10,7 @@
 
 start-runs-elsewhere:
   harm: a guest starts although another node's libvirt has it running
-  file: policy/start_checks.py
+  file: policy/guests/start_checks.py
   text: 'if peer.answer == ACTIVE:'
   instead: 'if False:'
   tests:
@@ -18,7 +18,7 @@ start-runs-elsewhere:
 
 stuck-qemu-of-nobody:
   harm: a stop succeeds beside a QEMU that cannot be read and may be the guest, which then starts elsewhere too
-  file: resources/virtual_domain/stop.py
+  file: resources/virtual_domain/stopping/stop.py
   text: 'if self._doubt:'
   instead: 'if False:'
   tests:
@@ -58,7 +58,7 @@ probe-without-definition:
 
 old-persistent-definition-saved:
   harm: a definition that stayed on a node replaces the newer file, and the guest starts on old disks
-  file: resources/virtual_domain/saved_state.py
+  file: resources/virtual_domain/stopping/saved_state.py
   text: 'if domain.is_persistent and not is_proven_new and'
   instead: 'if False and'
   tests:
@@ -66,7 +66,7 @@ old-persistent-definition-saved:
 
 start-peer-not-fenced:
   harm: a guest starts while a lost node that may run it is not fenced
-  file: policy/start_checks.py
+  file: policy/guests/start_checks.py
   text: 'if peer.is_unclean:'
   instead: 'if False:'
   tests:
@@ -74,7 +74,7 @@ start-peer-not-fenced:
 
 start-disk-not-promoted:
   harm: a guest starts on a DRBD device that is not promoted here
-  file: policy/start_checks.py
+  file: policy/guests/start_checks.py
   text: 'if disk.resource:'
   instead: 'if False:'
   tests:
@@ -82,7 +82,7 @@ start-disk-not-promoted:
 
 start-newer-overlay:
   harm: a guest starts from an old image, and spoils the newer one above it
-  file: policy/start_checks.py
+  file: policy/guests/start_checks.py
   text: 'if disk.overlay:'
   instead: 'if False:'
   tests:
@@ -90,7 +90,7 @@ start-newer-overlay:
 
 start-is-checked:
   harm: the agent starts a guest without any of the checks
-  file: resources/virtual_domain/start.py
+  file: resources/virtual_domain/starting/start.py
   text: 'start_checks.check_start(agent, definition, cluster_answer)'
   instead: 'pass'
   tests:
@@ -98,7 +98,7 @@ start-is-checked:
 
 start-taken-by-standby:
   harm: a guest starts at home while the standby site runs it
-  file: resources/virtual_domain/start.py
+  file: resources/virtual_domain/starting/start.py
   text: 'site_guard.refuse_taken(agent, guest)'
   instead: 'pass'
   tests:
@@ -106,7 +106,7 @@ start-taken-by-standby:
 
 stop-needs-proof:
   harm: stop reports success while the guest's process is still there
-  file: resources/virtual_domain/stop.py
+  file: resources/virtual_domain/stopping/stop.py
   text: 'if reason:'
   instead: 'if False:'
   tests:
@@ -114,7 +114,7 @@ stop-needs-proof:
 
 stop-process-still-ending:
   harm: stop reports success while a dying QEMU may still write to its disks
-  file: resources/virtual_domain/stop.py
+  file: resources/virtual_domain/stopping/stop.py
   text: 'if not self.host.is_over(handle):'
   instead: 'if False:'
   tests:
@@ -122,7 +122,7 @@ stop-process-still-ending:
 
 stop-start-pending:
   harm: stop reports success, and libvirt then starts the guest
-  file: resources/virtual_domain/stop.py
+  file: resources/virtual_domain/stopping/stop.py
   text: 'if self.agent.is_start_pending() and self.host.now() < self._settled_at:'
   instead: 'if False:'
   tests:
@@ -130,7 +130,7 @@ stop-start-pending:
 
 stop-kills-own-process:
   harm: stop kills another process that has got the number of the guest's
-  file: resources/virtual_domain/stop.py
+  file: resources/virtual_domain/stopping/stop.py
   text: 'still=is_same_guest'
   instead: 'still=lambda: True'
   tests:
@@ -138,7 +138,7 @@ stop-kills-own-process:
 
 stop-after-hand-over:
   harm: stop resumes a guest whose migrated copy runs already
-  file: resources/virtual_domain/stop.py
+  file: resources/virtual_domain/stopping/stop.py
   text: 'if job == "migration out" and self._latest_state(state).state not in CAN_SHUT_DOWN:'
   instead: 'if False:'
   tests:
@@ -146,7 +146,7 @@ stop-after-hand-over:
 
 service-run-of-failures:
   harm: one refused connection restarts a guest
-  file: resources/virtual_domain/service_check.py
+  file: resources/virtual_domain/monitoring/service_check.py
   text: 'elif not self._is_due:'
   instead: 'elif False:'
   tests:
@@ -154,7 +154,7 @@ service-run-of-failures:
 
 service-has-answered:
   harm: a mistyped probe restarts a healthy guest
-  file: resources/virtual_domain/service_check.py
+  file: resources/virtual_domain/monitoring/service_check.py
   text: 'if recorded != self._digest:'
   instead: 'if False:'
   tests:
@@ -162,7 +162,7 @@ service-has-answered:
 
 service-ordered-shutdown:
   harm: the service check cuts the power of a guest for whose shutdown a command waits
-  file: resources/virtual_domain/deep_monitor.py
+  file: resources/virtual_domain/monitoring/deep_monitor.py
   text: 'return is_marked or site_departure.is_under_way(agent)'
   instead: 'return site_departure.is_under_way(agent)'
   tests:
@@ -170,7 +170,7 @@ service-ordered-shutdown:
 
 service-confirmed:
   harm: two short outages that meet two monitors restart a guest
-  file: resources/virtual_domain/service_check.py
+  file: resources/virtual_domain/monitoring/service_check.py
   text: 'is_deciding = self._is_due and "outcome" not in self._run'
   instead: 'is_deciding = False'
   tests:
@@ -178,7 +178,7 @@ service-confirmed:
 
 service-reboot:
   harm: a guest loses its power while it reboots
-  file: resources/virtual_domain/service_check.py
+  file: resources/virtual_domain/monitoring/service_check.py
   text: 'if self._may_have_rebooted():'
   instead: 'if False:'
   tests:
@@ -186,21 +186,21 @@ service-reboot:
 
 service-after:
   harm: the failover of a database restarts the guests in front of it
-  file: resources/virtual_domain/service_check.py
+  file: resources/virtual_domain/monitoring/service_check.py
   text: ' or self._find_silent_guests()'
   tests:
     - sim/test_needless_restarts.py::test_a_guest_whose_database_fails_over_keeps_its_qemu
 
 service-storage-stall:
   harm: a guest is restarted because its storage stands still
-  file: resources/virtual_domain/service_check.py
+  file: resources/virtual_domain/monitoring/service_check.py
   text: 'self._agent.find_outer_fault(self._guest) or '
   tests:
     - unit/resources/virtual_domain/test_service_check.py::test_nothing_is_restarted_while_the_storage_stands_still
 
 fencing-wait-replica:
   harm: a late fencing has the survivor's guests stopped, and the survivor fenced
-  file: policy/replica.py
+  file: policy/drbd/replica.py
   text: 'if replica.waits_for_fencing:'
   instead: 'if False:'
   tests:
@@ -239,7 +239,7 @@ fencing-wait-catch-up:
 
 service-not-asked:
   harm: guests are restarted because their node has no route or no name server
-  file: resources/virtual_domain/service_probes.py
+  file: resources/virtual_domain/monitoring/service_probes.py
   text: 'if error.errno in OWN_ERRORS or error.errno < 0:'
   instead: 'if False:'
   tests:
@@ -247,7 +247,7 @@ service-not-asked:
 
 service-restarts-end:
   harm: a guest whose service no restart mends is restarted for ever
-  file: resources/virtual_domain/service_check.py
+  file: resources/virtual_domain/monitoring/service_check.py
   text: 'FAILED if count < most else GIVEN_UP'
   instead: 'FAILED'
   tests:
@@ -255,7 +255,7 @@ service-restarts-end:
 
 storage-full:
   harm: guests lose their power because a storage is full of which only QEMU knows that
-  file: resources/virtual_domain/io_error.py
+  file: resources/virtual_domain/monitoring/io_error.py
   text: 'errors = self._libvirt.disk_errors(self._guest)'
   instead: 'errors: dict[str, bool] = {}'
   tests:
@@ -263,7 +263,7 @@ storage-full:
 
 storage-full-here:
   harm: a guest loses its power because its thin pool or file system is full
-  file: resources/virtual_domain/io_error.py
+  file: resources/virtual_domain/monitoring/io_error.py
   text: 'if lack := storage_faults.find_lack_of_room(self._agent, disks):'
   instead: 'if lack := "":'
   tests:
@@ -271,7 +271,7 @@ storage-full-here:
 
 storage-full-without-libvirt:
   harm: a guest on a full storage loses its power because libvirt is away
-  file: resources/virtual_domain/io_error.py
+  file: resources/virtual_domain/monitoring/io_error.py
   text: 'return self._keep_paused(LOST, f"has failed, and {error}")'
   instead: 'return self._fail(self._paused)'
   tests:
@@ -279,7 +279,7 @@ storage-full-without-libvirt:
 
 disk-errors-pause:
   harm: an error of the storage reaches the guest, which loses the write
-  file: resources/virtual_domain/start_definition.py
+  file: resources/virtual_domain/starting/start_definition.py
   text: 'error_policy.with_stop(xml)'
   instead: 'xml'
   tests:
@@ -295,14 +295,14 @@ plugged-disk-errors-pause:
 
 storage-may-return:
   harm: a guest loses its power for a path to its storage that is back within a minute
-  file: resources/virtual_domain/io_error.py
+  file: resources/virtual_domain/monitoring/io_error.py
   text: ' or (is_unreadable and self._mode == guest_state.RESUME)'
   tests:
     - unit/resources/virtual_domain/test_storage_faults.py::test_a_storage_that_this_node_gets_back_within_that_minute_costs_no_restart
 
 storage-lost-everywhere:
   harm: a guest loses its power for a storage that no node can read
-  file: resources/virtual_domain/io_error.py
+  file: resources/virtual_domain/monitoring/io_error.py
   text: 'if not others.is_readable:'
   instead: 'if False:'
   tests:
@@ -310,7 +310,7 @@ storage-lost-everywhere:
 
 storage-of-network:
   harm: a guest loses its power for an RBD, iSCSI or NBD server that all nodes have lost
-  file: resources/virtual_domain/io_error.py
+  file: resources/virtual_domain/monitoring/io_error.py
   text: '        if served:'
   instead: '        if False:'
   tests:
@@ -318,7 +318,7 @@ storage-of-network:
 
 storage-unknown-is-no-proof:
   harm: a guest loses its power because the other nodes cannot be asked about its storage
-  file: resources/virtual_domain/storage_faults.py
+  file: resources/virtual_domain/monitoring/storage_faults.py
   text: 'if answer == ""]'
   instead: 'if answer == "" or not isinstance(answer, str)]'
   tests:
@@ -326,7 +326,7 @@ storage-unknown-is-no-proof:
 
 storage-reader-takes-guests:
   harm: a guest loses its power for a node that has its storage, and would not start it
-  file: resources/virtual_domain/storage_faults.py
+  file: resources/virtual_domain/monitoring/storage_faults.py
   text: 'not node.is_standby and not node.is_maintenance for'
   instead: 'True for'
   tests:
@@ -334,7 +334,7 @@ storage-reader-takes-guests:
 
 storage-lost-under-service:
   harm: a guest that fails for a storage that all nodes have lost is restarted
-  file: resources/virtual_domain/storage_faults.py
+  file: resources/virtual_domain/monitoring/storage_faults.py
   text: 'if disk_probe.is_loss(error) and ('
   instead: 'if False and ('
   tests:
@@ -350,14 +350,14 @@ storage-full-ceph:
 
 agent-silence-lasts:
   harm: one unanswered ping restarts a guest
-  file: resources/virtual_domain/agent_silence.py
+  file: resources/virtual_domain/monitoring/agent_silence.py
   text: ' and now - float(run["since"]) >= SILENCE_S'
   tests:
     - unit/resources/virtual_domain/test_storage_faults.py::test_silences_of_the_guest_agent_count_only_in_a_row
 
 agent-restarts-end:
   harm: a guest whose agent stays silent is restarted for ever
-  file: resources/virtual_domain/agent_silence.py
+  file: resources/virtual_domain/monitoring/agent_silence.py
   text: 'FAILED if count < MOST_RESTARTS else GIVEN_UP'
   instead: 'FAILED'
   tests:
@@ -365,7 +365,7 @@ agent-restarts-end:
 
 storage-restarts-end:
   harm: a guest whose I/O errors no restart ends is restarted for ever
-  file: resources/virtual_domain/io_error.py
+  file: resources/virtual_domain/monitoring/io_error.py
   text: 'if is_useless:'
   instead: 'if False:'
   tests:
@@ -428,7 +428,7 @@ no-refresh-in-shutdown:
 
 no-score-while-catching-up:
   harm: a guest is sent to a replica that is catching up, away from its only current copy
-  file: policy/promotion.py
+  file: policy/drbd/promotion.py
   text: 'return 0, f"it has yet to catch up'
   instead: 'return 10, f"it has yet to catch up'
   tests:
@@ -436,7 +436,7 @@ no-score-while-catching-up:
 
 shutdown-not-a-signal:
   harm: a guest whose QEMU somebody has killed stays stopped
-  file: resources/virtual_domain/guest_end.py
+  file: resources/virtual_domain/monitoring/guest_end.py
   text: 'if sender is not None and not _is_libvirt(agent, *sender):'
   instead: 'if False:'
   tests:
@@ -452,7 +452,7 @@ clean-shutdown-forgotten:
 
 shutdown-not-a-crash:
   harm: a guest that has crashed stays stopped
-  file: resources/virtual_domain/guest_end.py
+  file: resources/virtual_domain/monitoring/guest_end.py
   text: 'if ending != "shutdown":'
   instead: 'if False:'
   tests:
@@ -462,7 +462,7 @@ shutdown-not-a-crash:
 
 migrate-target-has-copy:
   harm: a guest migrates to a node that has a running copy of it
-  file: resources/virtual_domain/migrate_to.py
+  file: resources/virtual_domain/migration/migrate_to.py
   text: 'if copy is not None and copy.is_active:'
   instead: 'if False:'
   tests:
@@ -470,7 +470,7 @@ migrate-target-has-copy:
 
 migrate-target-definition:
   harm: a guest migrates to a node that could not start it again
-  file: resources/virtual_domain/target_definition.py
+  file: resources/virtual_domain/migration/target_definition.py
   text: 'if xml is None:'
   instead: 'if False:'
   tests:
@@ -478,7 +478,7 @@ migrate-target-definition:
 
 migrate-did-not-arrive:
   harm: the cluster takes a guest for arrived that is not on the target
-  file: resources/virtual_domain/migrate_from.py
+  file: resources/virtual_domain/migration/migrate_from.py
   text: 'raise OcfError(codes.ERR_GENERIC, f"{guest.label} did not arrive from {source}")'
   instead: 'return'
   tests:
@@ -512,7 +512,7 @@ copy-disks-checksum:
 
 survivor-by-data-in-trouble:
   harm: a host without a disk stays the survivor while the cluster is busy, and switches off the only copy in a split
-  file: policy/survivor.py
+  file: policy/fencing/survivor.py
   text: '() if holder else _reasons_to_wait(snapshot, choice)'
   instead: '_reasons_to_wait(snapshot, choice)'
   tests:
@@ -544,7 +544,7 @@ device-vote-stays:
 
 no-start-without-disk:
   harm: a guest boots on a host without a disk, while the host with its data goes down
-  file: policy/promotion.py
+  file: policy/drbd/promotion.py
   text: 'scores.remote if replica.is_promoted else 0'
   instead: 'scores.remote'
   tests:
@@ -620,7 +620,7 @@ stalled-verification-ends:
 
 promote-peer-may-be-newer:
   harm: a replica that came up alone is promoted, and its peer's newer data are lost
-  file: policy/promotion.py
+  file: policy/drbd/promotion.py
   text: 'return f"{peer.name} may hold newer data: it has not been connected since this node came up"'
   instead: 'return None'
   tests:
@@ -628,7 +628,7 @@ promote-peer-may-be-newer:
 
 promote-peer-not-fenced:
   harm: a replica is promoted while its lost peer may still write
-  file: policy/promotion.py
+  file: policy/drbd/promotion.py
   text: 'if node.is_unclean:'
   instead: 'if False:'
   tests:
@@ -636,7 +636,7 @@ promote-peer-not-fenced:
 
 promote-peer-promoted:
   harm: a replica is promoted beside a promoted peer that it cannot reach
-  file: policy/promotion.py
+  file: policy/drbd/promotion.py
   text: 'if node.is_promoted:'
   instead: 'if False:'
   tests:
@@ -652,7 +652,7 @@ promote-is-checked:
 
 refused-promotion-asks-no-drbd:
   harm: the agent finds that a replica may be stale, and promotes it
-  file: policy/promotion_steps.py
+  file: policy/drbd/promotion_steps.py
   text: 'bool(progress.refusal or progress.failure)'
   instead: 'bool(progress.failure)'
   tests:
@@ -684,7 +684,7 @@ requested-fencing-keeps-the-delay:
 
 frozen-stop-needs-a-kill:
   harm: a guest counts as stopped, and runs on after the fencing
-  file: resources/virtual_domain/stop.py
+  file: resources/virtual_domain/stopping/stop.py
   text: 'self._is_killed()'
   instead: 'True'
   tests:
@@ -692,7 +692,7 @@ frozen-stop-needs-a-kill:
 
 frozen-stop-only-on-drbd:
   harm: a guest counts as stopped while its writes to shared storage are under way
-  file: resources/virtual_domain/drbd_disks.py
+  file: resources/virtual_domain/disks/drbd_disks.py
   text: 'None in minors'
   instead: 'False'
   tests:
@@ -700,7 +700,7 @@ frozen-stop-only-on-drbd:
 
 migration-gives-way-only-if-blocked:
   harm: a healthy guest is restarted for another one's failover
-  file: resources/virtual_domain/migration_control.py
+  file: resources/virtual_domain/migration/migration_control.py
   text: 'self.agent.env.meta.get("on_fail") != "block"'
   instead: 'False'
   tests:
@@ -740,7 +740,7 @@ paused-source-is-unblocked:
 
 stale-memory-is-recorded:
   harm: a guest goes on from memory that is older than its disks, as its pause is taken for an administrator's
-  file: resources/virtual_domain/migrate_to.py
+  file: resources/virtual_domain/migration/migrate_to.py
   text: 'self.agent.record_stale(self.guest, is_stale=True)'
   instead: 'pass'
   tests:
@@ -844,7 +844,7 @@ release-pending-promotion:
 
 start-judges-all-disks:
   harm: a start that fails for one disk takes another from the only node that has all
-  file: resources/virtual_domain/drbd_disks.py
+  file: resources/virtual_domain/disks/drbd_disks.py
   text: 'for_each(self._host, roles, HeldRole.check)'
   instead: 'pass'
   tests:
@@ -852,7 +852,7 @@ start-judges-all-disks:
 
 start-all-or-none:
   harm: a disk stays promoted after a start that failed for another
-  file: resources/virtual_domain/drbd_disks.py
+  file: resources/virtual_domain/disks/drbd_disks.py
   text: 'self.release(self._named)'
   instead: 'pass'
   tests:
@@ -860,7 +860,7 @@ start-all-or-none:
 
 two-primaries-in-sync:
   harm: a guest migrates to a replica that still lacks data
-  file: policy/dual_primary_rules.py
+  file: policy/drbd/dual_primary_rules.py
   text: 'if volume.replication not in IN_STEP:'
   instead: 'if False:'
   tests:
@@ -868,7 +868,7 @@ two-primaries-in-sync:
 
 fence-peer-needs-quorum:
   harm: both halves of a split cluster go on writing
-  file: policy/peer_fencing.py
+  file: policy/drbd/peer_fencing.py
   text: '(not is_quorate,'
   instead: '(False,'
   tests:
@@ -876,7 +876,7 @@ fence-peer-needs-quorum:
 
 fence-peer-waits-for-fencing:
   harm: DRBD goes on writing before its lost peer is fenced
-  file: policy/peer_fencing.py
+  file: policy/drbd/peer_fencing.py
   text: '(is_unfenced,'
   instead: '(False,'
   tests:
@@ -884,7 +884,7 @@ fence-peer-waits-for-fencing:
 
 target-steps-down:
   harm: a lost replication link powers off the target of a migration, with its guests
-  file: policy/peer_fencing.py
+  file: policy/drbd/peer_fencing.py
   text: '(guest == "absent",'
   instead: '(False,'
   tests:
@@ -892,7 +892,7 @@ target-steps-down:
 
 hand-over-fences-nobody:
   harm: a node is fenced while the guest needs both
-  file: policy/peer_fencing.py
+  file: policy/drbd/peer_fencing.py
   text: '(guest == "in transit",'
   instead: '(False,'
   tests:
@@ -900,7 +900,7 @@ hand-over-fences-nobody:
 
 source-is-excluded:
   harm: a source that has handed its guest over is fenced, and its other guests with it
-  file: policy/peer_fencing.py
+  file: policy/drbd/peer_fencing.py
   text: '(guest == "here" and is_peer_source,'
   instead: '(False,'
   tests:
@@ -908,7 +908,7 @@ source-is-excluded:
 
 stepped-down-stays-down:
   harm: a replica that has stepped down begins a generation of its own
-  file: policy/peer_fencing.py
+  file: policy/drbd/peer_fencing.py
   text: '(was_promoted and not is_promoted,'
   instead: '(False,'
   tests:
@@ -932,7 +932,7 @@ ended-qemu-never-ran:
 
 newest-needs-fenced-peer:
   harm: a replica that wrote before it was fenced itself is promoted over newer data
-  file: policy/promotion.py
+  file: policy/drbd/promotion.py
   text: 'peer.is_fenced and peer.standing == BEHIND'
   instead: 'peer.standing == BEHIND'
   tests:
@@ -987,7 +987,7 @@ resync-keeps-own-writes:
 
 heal-keeps-one-side:
   harm: drbd heal discards the only side that has whole data
-  file: policy/split_brain.py
+  file: policy/drbd/split_brain.py
   text: 'if survivors and not any(_has_data_to_keep(side) for side in survivors):'
   instead: 'if False:'
   tests:
@@ -1165,7 +1165,7 @@ node-add-needs-members:
 
 adopt-would-start:
   harm: a guest is adopted, and never starts again on a node
-  file: resources/virtual_domain/dry_start.py
+  file: resources/virtual_domain/starting/dry_start.py
   text: 'self._check_domain(definition)'
   instead: 'pass'
   tests:
@@ -1235,7 +1235,7 @@ leaving-node-keeps-needed-replica:
 
 fence-devices-before-fencing:
   harm: status advises to switch fencing on without a device, and Pacemaker then recovers nothing
-  file: policy/fencing_levels.py
+  file: policy/fencing/fencing_levels.py
   text: ' if can_fence else DEVICES_FIRST'
   tests:
     - unit/policy/test_drill_gates.py::test_fencing_is_only_switched_on_when_each_node_has_a_device
@@ -1321,7 +1321,7 @@ status-node-reports:
 
 status-second-copy:
   harm: status calls a cluster well in which a guest runs twice
-  file: policy/run_state.py
+  file: policy/guests/run_state.py
   text: 'if len(nodes) > 1:'
   instead: 'if False:'
   tests:
@@ -1345,7 +1345,7 @@ status-second-look:
 
 status-blocked-once:
   harm: a guest that a failed migration has blocked is reported as running twice
-  file: policy/run_state.py
+  file: policy/guests/run_state.py
   text: 'if guest.pending or guest.has_failed_migration:'
   instead: 'if guest.pending:'
   tests:
@@ -1353,7 +1353,7 @@ status-blocked-once:
 
 status-silent-libvirt:
   harm: a recovery is predicted on a node whose libvirt does not answer
-  file: policy/libvirt_point.py
+  file: policy/protection/libvirt_point.py
   text: '    if answers.silent:'
   instead: '    if False:'
   tests:
@@ -1361,7 +1361,7 @@ status-silent-libvirt:
 
 status-dead-guest:
   harm: a guest without a process is shown as running
-  file: policy/run_state.py
+  file: policy/guests/run_state.py
   text: 'return GONE, f'
   instead: 'return RUNNING, f'
   tests:
@@ -1369,7 +1369,7 @@ status-dead-guest:
 
 status-frozen-guest:
   harm: a guest whose QEMU is frozen is shown as running
-  file: policy/run_state.py
+  file: policy/guests/run_state.py
   text: 'by_monitor == FROZEN or '
   instead: ''
   tests:
@@ -1417,7 +1417,7 @@ resume-second-copy:
 
 status-old-fence-trial:
   harm: a fence device counts as proven by a trial with other options
-  file: policy/fencing_proof.py
+  file: policy/fencing/fencing_proof.py
   text: 'tried is not None and not is_changed and'
   instead: 'tried is not None and'
   tests:
@@ -1425,7 +1425,7 @@ status-old-fence-trial:
 
 level-proof-of-another:
   harm: the test of other outlets, or of other options, proves a level that would leave its node running
-  file: policy/level_proofs.py
+  file: policy/fencing/level_proofs.py
   text: 'if test.options == options or is_among:'
   instead: 'if True:'
   tests:
@@ -1433,7 +1433,7 @@ level-proof-of-another:
 
 level-proof-by-blind-fencing:
   harm: a fencing that has succeeded by a wrong outlet counts as its proof
-  file: policy/level_proofs.py
+  file: policy/fencing/level_proofs.py
   text: ' and len(levels) == 1 and not is_blind'
   tests:
     - unit/policy/test_level_proofs.py::test_a_real_fencing_counts_only_where_it_shows_what_has_stopped_the_node
@@ -1448,7 +1448,7 @@ level-node-runs-on:
 
 level-failed-gate:
   harm: a drill has a node fenced by a level that is known to leave it running
-  file: policy/drill_gates.py
+  file: policy/drills/drill_gates.py
   text: 'if failed and not around.tests_fencing:'
   instead: 'if False:'
   tests:
@@ -1511,7 +1511,7 @@ definition-names-foreign-disk:
 
 disk-of-earlier-namesake:
   harm: a guest gets the data of another guest that had its name
-  file: policy/pools.py
+  file: policy/disks/pools.py
   text: 'if disk.guest_uuid and uuid else'
   instead: 'if False else'
   tests:
@@ -1519,7 +1519,7 @@ disk-of-earlier-namesake:
 
 minor-used-again:
   harm: a new disk gets the device that old definitions of another guest name
-  file: policy/pools.py
+  file: policy/disks/pools.py
   text: 'max(FIRST_MINOR, highest_deleted + 1)'
   instead: 'FIRST_MINOR'
   tests:
@@ -1639,7 +1639,7 @@ rename-running:
 
 start-half-restored:
   harm: guest start boots from disks that a restore has half written
-  file: policy/unfinished_work.py
+  file: policy/cluster/unfinished_work.py
   text: ', "guest start", "guest restart"),'
   instead: '),'
   tests:
@@ -1803,7 +1803,7 @@ claim-of-silent-node:
 
 claim-drain-alone:
   harm: the standby of a drain restarts a guest that another command migrates to its node
-  file: policy/claims.py
+  file: policy/cluster/claims.py
   text: 'if {held.kind, wanted.kind} in ({DRAIN}, {DRAIN, MIGRATE}):'
   instead: 'if False:'
   tests:
@@ -1837,7 +1837,7 @@ snapshot-goes-only-for-guests:
 
 prune-unknown-users:
   harm: pool prune deletes a disk although a node that may use it cannot be asked
-  file: policy/pool_users.py
+  file: policy/disks/pool_users.py
   text: 'found.unknown or '
   tests:
     - unit/actions/pools/test_disk_users.py::test_what_cannot_be_read_may_name_any_disk
@@ -1905,7 +1905,7 @@ dead-group-only-data:
 
 prune-seven-days:
   harm: pool prune deletes a disk that was given up a moment ago
-  file: policy/pool_users.py
+  file: policy/disks/pool_users.py
   text: 'DELETE if is_expired(disk, found.earliest) else KEPT'
   instead: 'DELETE'
   tests:
@@ -2017,7 +2017,7 @@ away-is-unencrypted:
 
 backup-after-stop:
   harm: what a guest wrote before its stop is in no backup
-  file: policy/backup_plan.py
+  file: policy/backups/backup_plan.py
   text: 'last.was_stopped or guest in known.stopped:'
   instead: 'last.was_stopped:'
   tests:
@@ -2048,7 +2048,7 @@ stopped-backup-after-restore:
 
 no-backup-of-guest-away:
   harm: the old disks of a guest at another site become its newest backup
-  file: policy/backup_plan.py
+  file: policy/backups/backup_plan.py
   text: '"it is at another site": guest.is_at_other_site or guest.lacks_ticket,'
   tests:
     - unit/policy/test_backup_plan.py::test_the_old_disks_of_a_guest_at_another_site_are_not_backed_up
@@ -2063,7 +2063,7 @@ backup-gives-way:
 
 no-bitmap-removed-at-arrival:
   harm: libvirt's hook writes to an image that the source of a migration has open
-  file: resources/virtual_domain/snapshot_revert.py
+  file: resources/virtual_domain/disks/snapshot_revert.py
   text: 'if host.exists(state_file.path(ARRIVING, domain)):'
   instead: 'if False:'
   tests:
@@ -2095,7 +2095,7 @@ backup-job-lasted:
 
 backup-keeps-protected:
   harm: the removal of old backups takes the newest ones, and those that are protected
-  file: policy/stored_backups.py
+  file: policy/backups/stored_backups.py
   text: 'backup.is_protected or backup.at >= since or backup in by_hand'
   instead: 'backup in by_hand'
   tests:
@@ -2207,7 +2207,7 @@ restore-room-for-undo:
 
 restore-undo-needed:
   harm: the only whole state of a half written guest expires
-  file: policy/disk_snapshots.py
+  file: policy/backups/disk_snapshots.py
   text: ' and snapshot.id not in needed'
   instead: ''
   tests:
@@ -2223,7 +2223,7 @@ restore-genid:
 
 restore-genid-of-a-file:
   harm: a domain controller whose definition is a user's file does not learn that it was set back
-  file: resources/virtual_domain/start_definition.py
+  file: resources/virtual_domain/starting/start_definition.py
   text: 'xml = _renew_genid(agent, xml)'
   instead: 'pass'
   tests:
@@ -2247,7 +2247,7 @@ snapshot-definition-old-disk:
 
 boot-once-repeated:
   harm: a guest boots its installer again after each failover
-  file: resources/virtual_domain/boot_once.py
+  file: resources/virtual_domain/starting/boot_once.py
   text: 'cib_definitions.replace(host, guest.name, stored, changed, timeout=agent.time_left() * SHARE)'
   instead: 'pass'
   tests:
@@ -2304,7 +2304,7 @@ sent-piece-digest:
 
 sent-changes-base:
   harm: the blocks of a last backup are laid over another backup than the one that they count from
-  file: policy/sent_changes.py
+  file: policy/sites/sent_changes.py
   text: ' or abs(sent.base_at - base.at) >= 0.0005'
   tests:
     - unit/policy/test_sent_changes.py::test_changes_that_count_from_another_backup_are_refused
@@ -2335,7 +2335,7 @@ switch-other-guest:
 
 way-back-last-backup:
   harm: a guest starts at home on disks that lack what it wrote at the standby
-  file: policy/site_switch.py
+  file: policy/sites/site_switch.py
   text: 'if at and not (is_held and turn == absence.turn and is_same_time(absence.at, at)):'
   instead: 'if False:'
   tests:
@@ -2728,7 +2728,7 @@ clock-outweighs-running-node:
 
 clock-jump-prunes-disk:
   harm: pool prune deletes a disk at once after a jump of the clock
-  file: policy/pool_users.py
+  file: policy/disks/pool_users.py
   text: 'answer.at - answer.doubted_s'
   instead: 'answer.at'
   tests:
@@ -2744,7 +2744,7 @@ clock-jump-prunes-backups:
 
 clock-ahead-ends-a-month:
   harm: a clock that stays ahead drops the oldest monthly backup early
-  file: policy/stored_backups.py
+  file: policy/backups/stored_backups.py
   text: 'count + (period in extended)'
   instead: 'count'
   tests:
@@ -2752,7 +2752,7 @@ clock-ahead-ends-a-month:
 
 clock-of-absent-host:
   harm: a disk is pruned early by the date of a host that is off, whose clock was behind
-  file: policy/pool_users.py
+  file: policy/disks/pool_users.py
   text: 'if found.has_unseen_clock:'
   instead: 'if False:'
   tests:
@@ -2760,7 +2760,7 @@ clock-of-absent-host:
 
 clock-jump-ages-lost-peer:
   harm: after a jump of the clock a dead peer counts as one that went on, and its guests do not fail over
-  file: policy/peer_data.py
+  file: policy/drbd/peer_data.py
   text: 'now - self.jumped_s - self.lost'
   instead: 'now - self.lost'
   tests:
@@ -2768,7 +2768,7 @@ clock-jump-ages-lost-peer:
 
 clock-behind-ages-backup:
   harm: a new backup is removed as old, as its clock was behind
-  file: policy/stored_backups.py
+  file: policy/backups/stored_backups.py
   text: '(dated, _raise_early_dates(dated, now))'
   instead: '(dated,)'
   tests:
@@ -2850,7 +2850,7 @@ update-keeps-quorum:
 
 gate-two-replicas:
   harm: a drill or an update takes away the only current replica
-  file: policy/drill_gates.py
+  file: policy/drills/drill_gates.py
   text: 'if short:'
   instead: 'if False:'
   tests:
@@ -2876,7 +2876,7 @@ import-vmware-runs:
 
 import-unbootable:
   harm: an import ends well, and its guest finds nothing to boot
-  file: policy/boot_choice.py
+  file: policy/imports/boot_choice.py
   text: 'raise _unbootable(machine, contents, chances)'
   instead: 'pass'
   tests:
@@ -3043,7 +3043,7 @@ old-host-wins:
 
 left-disk-is-started:
   harm: an old configuration starts a guest from the disk that it has left
-  file: resources/virtual_domain/disk_record.py
+  file: resources/virtual_domain/disks/disk_record.py
   text: 'if mark.is_newer_than(stored):'
   instead: 'if False:'
   tests:
@@ -3084,7 +3084,7 @@ screen-of-new-guest:
 
 start-other-disk:
   harm: a failover starts a guest from another node's old copy of its disk
-  file: resources/virtual_domain/disk_record.py
+  file: resources/virtual_domain/disks/disk_record.py
   text: 'in disk_places.find_other_disks(record, agent.env.node, places):'
   instead: 'in ():'
   tests:
@@ -3124,7 +3124,7 @@ network-cut-repelling:
 
 network-cut-own-node:
   harm: the scheduler restarts a guest to take it from a cut network
-  file: policy/cut_networks.py
+  file: policy/networks/cut_networks.py
   text: '{*cut} - {*runs_on}'
   instead: 'cut'
   tests:
@@ -3212,7 +3212,7 @@ stop-after-migration-hidden:
 
 lone-promotion-allows-one-primary:
   harm: a source that was lost early in a migration returns to a split brain that is none
-  file: policy/promotion_steps.py
+  file: policy/drbd/promotion_steps.py
   text: 'and any(not peer.agrees for peer in replica.peers)'
   instead: 'and False'
   tests:
@@ -3309,7 +3309,7 @@ restore-leaves-origins-drbd:
 
 rest-ends-with-its-life:
   harm: after a reboot one side of a split brain is promoted, although the other may have gone on meanwhile
-  file: policy/peer_data.py
+  file: policy/drbd/peer_data.py
   text: 'known.is_resting and known.life == life and '
   instead: 'known.is_resting and '
   tests:
@@ -3341,7 +3341,7 @@ stand-in-without-disks:
 
 passthrough-unequal:
   harm: a guest with its host's own processor migrates to a poorer one, and dies of an instruction there
-  file: policy/processors.py
+  file: policy/hosts/processors.py
   text: 'else here - {NEVER_MIGRATES}'
   instead: 'else set()'
   tests:
@@ -3381,7 +3381,7 @@ image-of-a-user-stays:
 
 installer-not-restarted:
   harm: the service check restarts a guest in the middle of its installation
-  file: resources/virtual_domain/service_check.py
+  file: resources/virtual_domain/monitoring/service_check.py
   text: 'if self._is_being_installed():'
   instead: 'if False:'
   tests:
@@ -3436,7 +3436,7 @@ copied-file-private:
 
 rename-by-uuid:
   harm: a rename gives another guest's backups to the new name, and a restore its disk
-  file: policy/renamed_backups.py
+  file: policy/backups/renamed_backups.py
   text: 'if is_same_guest(backups[place].uuid, uuid or ""):'
   instead: 'if True:'
   tests:
@@ -3444,7 +3444,7 @@ rename-by-uuid:
 
 keep-by-uuid:
   harm: a new guest displaces the backups of an earlier one of its name
-  file: policy/stored_backups.py
+  file: policy/backups/stored_backups.py
   text: 'if len(lines := split_by_guest(backups)) > 1:'
   instead: 'if len(lines := []) > 1:'
   tests:
@@ -3614,7 +3614,7 @@ mend-with-zeros-unconfirmed:
 
 timer-mends-from-the-empty-side:
   harm: the timer copies zeros over the data
-  file: policy/replica_comparison.py
+  file: policy/drbd/replica_comparison.py
   text: ' or promoted in last.lacking_kib'
   tests:
     - unit/policy/test_replica_comparison.py

@@ -10,7 +10,7 @@ import pytest
 from kvmha.cluster.description import cluster_yaml
 from kvmha.host import Host
 from kvmha.lab.failover_observer import FailoverObserver
-from kvmha.policy.failover_timeline import longest_gap
+from kvmha.policy.recovery.failover_timeline import longest_gap
 from kvmha.tools.network.service_clients import TIMEOUT_S
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor

@@ -32,7 +32,7 @@ BACK_UP = f"""\
 import sys
 from kvmha.features.backup.run import back_up_guest
 from kvmha.host import Host
-from kvmha.policy.backup_plan import BackupSettings
+from kvmha.policy.backups.backup_plan import BackupSettings
 settings = BackupSettings(repository="{STORAGE}/repository", password_file="{STORAGE}/password")
 print(back_up_guest(Host(), settings, "{GUEST}").id)
 """

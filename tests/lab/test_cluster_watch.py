@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from kvmha.policy import disk_places
+from kvmha.policy.disks import disk_places
 from tests.lab import small_guests
 from tests.lab.new_guests import QUICK, kvmha, remove_guests
 

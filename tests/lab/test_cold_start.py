@@ -17,9 +17,9 @@ from kvmha.lab.blackout import BlackoutDrill
 from kvmha.lab.cluster_setup import describe_cluster
 from kvmha.lab.plan import BMC_PASSWORD, make_plan
 from kvmha.lab.process_watch import ProcessWatch
-from kvmha.policy.blackout import find_problems
-from kvmha.policy.cold_start import WAIT_S
-from kvmha.policy.guest_state import WAIT_META
+from kvmha.policy.drills.blackout import find_problems
+from kvmha.policy.guests.guest_state import WAIT_META
+from kvmha.policy.maintenance.cold_start import WAIT_S
 from kvmha.store.files import CLUSTER_YAML
 from kvmha.tools.pacemaker import crmadmin
 from tests.lab.conftest import Cluster

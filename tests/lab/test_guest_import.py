@@ -12,7 +12,7 @@ import pytest
 
 from kvmha.firmware import copies
 from kvmha.lab.guest import CPU_MODEL, ODD_KIB, ODD_MEMORY
-from kvmha.policy.processors import Cpu
+from kvmha.policy.hosts.processors import Cpu
 from kvmha.store.files import FIRMWARE_COPIES
 from kvmha.tools.domain.processor import set_cpu
 from kvmha.tools.domain.slot_numbers import NAMESPACE

@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from kvmha.policy.pools import DELETING, KEPT_S
+from kvmha.policy.disks.pools import DELETING, KEPT_S
 from kvmha.store import blocks
 from kvmha.store.files import POOL_SAMPLES
 from kvmha.tools.pacemaker import cib

@@ -8,7 +8,7 @@ import random
 import pytest
 
 from kvmha.lab.failover_observer import FailoverObserver
-from kvmha.policy.failover_timeline import longest_gap
+from kvmha.policy.recovery.failover_timeline import longest_gap
 from tests.lab.package_archive import Archive, served
 from tests.lab.story_lab import note_time
 

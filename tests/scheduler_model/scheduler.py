@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy.cluster_snapshot import FENCING, INFINITY, ClusterSnapshot, Node, Resource
+from kvmha.policy.cluster.cluster_snapshot import FENCING, INFINITY, ClusterSnapshot, Node, Resource
 from kvmha.record import Record
 from tests.scheduler_model.scores import Scores
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy.cluster_snapshot import INFINITY, ClusterSnapshot, ColocationScore, Node, Resource, add_scores
+from kvmha.policy.cluster.cluster_snapshot import INFINITY, ClusterSnapshot, ColocationScore, Node, Resource, add_scores
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

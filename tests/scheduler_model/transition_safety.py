@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy.cluster_snapshot import FENCING, ClusterSnapshot
+from kvmha.policy.cluster.cluster_snapshot import FENCING, ClusterSnapshot
 from kvmha.record import Record
 
 if TYPE_CHECKING:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.units import DAY_S
+from kvmha.policy.values.units import DAY_S
 
 ERRORS_S = {
     "minutes behind": -300,

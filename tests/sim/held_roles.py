@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from kvmha import DUAL_PRIMARY_MARKS, HELD_ROLE_PREFIX
-from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S
+from kvmha.policy.drbd.dual_primary_rules import PROMOTION_WAIT_S
 from kvmha.resources.drbd import held_mark
 from tests.seed import SEED
 from tests.sim import clusters, driver, faults, invariants, recovery, silence

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.units import GIB, TIB
+from kvmha.policy.values.units import GIB, TIB
 from tests.sim import clusters, invariants
 from tests.sim.pair import IMAGE, replica
 from tests.sim.verbs.backups import run

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cluster.description import cluster_yaml, render
-from kvmha.policy.units import GIB, MIB
+from kvmha.policy.values.units import GIB, MIB
 from kvmha.tools.drbd import shared_secret
 from kvmha.tools.pacemaker import cib
 from tests.sim import clusters, invariants

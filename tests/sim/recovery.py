@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kvmha.features.reconcile import blocked_monitors
 from kvmha.ocf import state_file
-from kvmha.policy.guest_state import SHUT_DOWN_FILE
+from kvmha.policy.guests.guest_state import SHUT_DOWN_FILE
 from kvmha.tools.pacemaker import crm_mon
 from tests.sim import invariants
 from tests.sim.guests import STOP

@@ -10,10 +10,10 @@ import json
 from collections import Counter
 
 # Loaded here, and so not once more in each fork.
-import kvmha.cli.status  # noqa: F401
+import kvmha.cli.monitoring.status  # noqa: F401
 from kvmha.actions.command_frame import unfinished
 from kvmha.cli import main
-from kvmha.policy.stopped_resources import NOT_STARTED
+from kvmha.policy.cluster.stopped_resources import NOT_STARTED
 from kvmha.remedy import Remedy, remedies_of
 from kvmha.tools.pacemaker import cib
 from tests.sim import invariants, recovery

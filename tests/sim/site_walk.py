@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from kvmha.policy.site import REPLICA
+from kvmha.policy.sites.site import REPLICA
 from kvmha.remedy import advise, remedies_of
 from tests.sim import driver, faults, invariants, sites
 from tests.sim.faults import ERROR, KILL, LINE, POWER

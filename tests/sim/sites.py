@@ -12,9 +12,9 @@ from kvmha.features.site import pull
 from kvmha.features.site.home_cluster import open_home
 from kvmha.features.site.link import COMMAND, Link
 from kvmha.features.site.watch import follow_answer
-from kvmha.policy.disk_pieces import piece_index, piece_size
-from kvmha.policy.site import REPLICA
-from kvmha.policy.site_messages import LEAVE, RESUME, WRITE
+from kvmha.policy.backups.disk_pieces import piece_index, piece_size
+from kvmha.policy.sites.site import REPLICA
+from kvmha.policy.sites.site_messages import LEAVE, RESUME, WRITE
 from kvmha.tools import restic
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks, site_records

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import functools
 
-from kvmha.policy.network_links import Link
+from kvmha.policy.networks.network_links import Link
 from kvmha.tools.pacemaker.times import parse_timeout_ms
 from tests.sim import invariants
 from tests.sim.programs import PROGRAMS

@@ -26,7 +26,7 @@ import threading
 import time
 from types import SimpleNamespace
 
-from kvmha import system_log
+from kvmha.host import system_log
 from tests.sim import programs
 from tests.sim.descriptors import OpenFile, PipeEnd, PipeReader, RawStream, write_as_step
 from tests.sim.files import Device, File, Folder, Link, error

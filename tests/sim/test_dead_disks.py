@@ -7,7 +7,7 @@ import json
 
 import pytest
 
-from kvmha.policy import survivor
+from kvmha.policy.fencing import survivor
 from kvmha.tools.pacemaker.cib import fence_delay
 from tests.sim import invariants, pair
 from tests.sim.dead_disks import fail_disk, revive_disks

@@ -8,7 +8,7 @@ import pytest
 
 from kvmha import LACKS_DATA_MARK
 from kvmha.features.apply import corosync_items
-from kvmha.policy import survivor
+from kvmha.policy.fencing import survivor
 from kvmha.tools.corosync import corosync_conf
 from tests.sim import invariants, mains, pair
 from tests.sim.dead_disks import fail_disk, revive_disks

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.units import GIB
+from kvmha.policy.values.units import GIB
 from tests.sim import clusters, invariants
 from tests.sim.dead_disks import fail_disk
 from tests.sim.guests import STOP

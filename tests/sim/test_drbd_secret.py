@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.cluster.state.secret_files import CLUSTER_KEY
-from kvmha.policy.replica import dual_primary_mark
+from kvmha.policy.drbd.replica import dual_primary_mark
 from kvmha.store.attributes import DRBD_SECRET
 from kvmha.tools.drbd import shared_secret
 from kvmha.tools.drbd.shared_secret import PATH

@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.actions.pools import held_disks
 from kvmha.cluster.description import cluster_yaml, render
-from kvmha.policy.units import MIB
+from kvmha.policy.values.units import MIB
 from kvmha.resources.drbd import held_mark
 from kvmha.tools.pacemaker.promotion_constraints import PromotedResource, create_argv, exclusion_xml
 from tests.sim import clusters, invariants, sites

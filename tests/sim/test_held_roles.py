@@ -10,7 +10,7 @@ from lxml import etree
 from kvmha import HELD_ROLE_PREFIX
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S
+from kvmha.policy.drbd.dual_primary_rules import PROMOTION_WAIT_S
 from kvmha.resources.drbd import held_mark, held_role
 from kvmha.tools.pacemaker.cib import editor
 from tests.sim import driver, held_roles, invariants
@@ -394,7 +394,7 @@ def test_healthy_monitors_ask_drbd_once_and_do_nothing_else(monkeypatch):
     steps = []
     world.sleep(60.0)
     monkeypatch.setattr(held_role, "HeldRole", None)
-    monkeypatch.setattr("kvmha.resources.virtual_domain.drbd_disks.DrbdDisks", None)
+    monkeypatch.setattr("kvmha.resources.virtual_domain.disks.drbd_disks.DrbdDisks", None)
     world.on_step = lambda process, name: steps.append((process.node.name, name))
     world.changed()
     world.settle()

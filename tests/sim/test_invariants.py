@@ -114,7 +114,9 @@ def test_a_status_that_says_well_wrongly(world, monkeypatch):
     ban(world, "by-hand")
     invariants.check_status(world)
     monkeypatch.setattr(invariants, "_proven", set())
-    monkeypatch.setattr("kvmha.cli.status.format_status", lambda *_: {"points": [{"name": "room", "level": "well"}]})
+    monkeypatch.setattr(
+        "kvmha.cli.monitoring.status.format_status", lambda *_: {"points": [{"name": "room", "level": "well"}]}
+    )
     with violates("well means well"):
         invariants.check_status(world)
 

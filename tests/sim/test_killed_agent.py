@@ -187,6 +187,6 @@ def test_the_sweep_sees_a_copy_that_runs_twice():
 def test_the_sweep_sees_a_stop_that_lies(monkeypatch):
     world = slow_libvirts()
     succeed(world, "n1", "start")
-    monkeypatch.setattr("kvmha.resources.virtual_domain.stop.GuestStop.run", lambda _self: None)
+    monkeypatch.setattr("kvmha.resources.virtual_domain.stopping.stop.GuestStop.run", lambda _self: None)
     with pytest.raises(AssertionError, match="claims absence"):
         call(world, "n1", "stop")

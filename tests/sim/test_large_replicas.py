@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.units import TIB
+from kvmha.policy.values.units import TIB
 from tests.sim.large_pair import DISK, MARKS, SIZE, large_pair, read_marks, replace_disks_of_n2
 from tests.sim.moments import held
 from tests.sim.pair import replica

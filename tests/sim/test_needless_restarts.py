@@ -13,7 +13,7 @@ import pytest
 
 from kvmha.cluster.description.configuration import resources
 from kvmha.ocf import state_file
-from kvmha.resources.virtual_domain import io_error
+from kvmha.resources.virtual_domain.monitoring import io_error
 from tests.sim import clusters, invariants, pair
 from tests.sim.guests import END, STOP
 from tests.sim.tools import images, libvirt_xml, timers

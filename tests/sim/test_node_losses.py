@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from kvmha.policy import node_losses
+from kvmha.policy.recovery import node_losses
 from tests.sim import clusters, faults, invariants
 from tests.unit.policy.test_protection import NODES, NOW, WHOLE
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.pools import KEPT_S
+from kvmha.policy.disks.pools import KEPT_S
 from kvmha.store import blocks
 from kvmha.store.files import DEFINITION_COPY
 from kvmha.tools.pacemaker import cib

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from kvmha.policy.cluster_processor import parse_cpu_name
-from kvmha.policy.processors import Cpu
+from kvmha.policy.hosts.cluster_processor import parse_cpu_name
+from kvmha.policy.hosts.processors import Cpu
 from kvmha.tools.domain.processor import parse_cpu
 from tests.sim import clusters, invariants
 from tests.sim.guests import DROP, END

@@ -6,7 +6,7 @@ import errno
 
 import pytest
 
-from kvmha.resources.virtual_domain import start_locks
+from kvmha.resources.virtual_domain.starting import start_locks
 from tests.sim import clusters, faults, invariants, pace, pair
 from tests.sim.guests import END, REWIND, STOP
 from tests.sim.moments import held

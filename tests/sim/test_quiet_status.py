@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from kvmha.policy import survivor
+from kvmha.policy.fencing import survivor
 from kvmha.store.files import POOL_SAMPLES
 from kvmha.tools.pacemaker.cib import editor
 from tests.sim import pair

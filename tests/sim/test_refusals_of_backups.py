@@ -8,7 +8,7 @@ from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.guest_data import stopped_disks
 from kvmha.errors import UserError
 from kvmha.features.backup import last_backup, machine_backup, peer_backup
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.libvirt.backup import BackupOrder, GuestBackup
 from tests.sim import clusters
 from tests.sim.guest_stories import virsh

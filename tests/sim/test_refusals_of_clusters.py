@@ -19,7 +19,7 @@ from kvmha.features.apply import drbd_ties
 from kvmha.features.migration import balance
 from kvmha.features.update import guest_moves, handover, node_membership, runner
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.update_run import RUNNING, UpdateRun
+from kvmha.policy.maintenance.update_run import RUNNING, UpdateRun
 from kvmha.resources.drbd.held_role import HeldRole, OcfError
 from tests.sim import clusters, faults
 from tests.sim.described import live

@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.features.guests.disks import mirror
 from kvmha.features.guests.disks import move as disk_move
-from kvmha.policy.pools import DELETING
+from kvmha.policy.disks.pools import DELETING
 from kvmha.storage import disk_switch
 from kvmha.tools.libvirt.disk_changes import DiskChanges
 from kvmha.tools.pacemaker import crm_mon

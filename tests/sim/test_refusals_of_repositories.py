@@ -9,7 +9,7 @@ from kvmha.actions.backup_store.catalog import NOT_WHOLE
 from kvmha.actions.backup_store.changes_receiver import ChangesReceiver
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.errors import UserError
-from kvmha.policy.units import MIB
+from kvmha.policy.values.units import MIB
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.restic import ResticError
 from tests.sim.refusals import assert_call_refused, change_backup

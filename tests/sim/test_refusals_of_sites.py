@@ -8,9 +8,9 @@ import pytest
 
 from kvmha.actions.backup_store.catalog import NOT_WHOLE
 from kvmha.features.site.link import Link
-from kvmha.policy.site import TAKING
-from kvmha.policy.site_messages import WRITE
-from kvmha.policy.site_switch import RELEASED
+from kvmha.policy.sites.site import TAKING
+from kvmha.policy.sites.site_messages import WRITE
+from kvmha.policy.sites.site_switch import RELEASED
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped
 from tests.sim import clusters, invariants, sites

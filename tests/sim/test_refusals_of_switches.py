@@ -17,9 +17,9 @@ from kvmha.features.site.home_disks import HomeDisks
 from kvmha.features.site.last_changes import ReplicaListener
 from kvmha.features.site.link import Link
 from kvmha.host import CommandError
-from kvmha.policy.pools import DELETING
-from kvmha.policy.site import RETURNING, TAKING, name_taken
-from kvmha.policy.site_messages import GUESTS, RESUME, WRITE
+from kvmha.policy.disks.pools import DELETING
+from kvmha.policy.sites.site import RETURNING, TAKING, name_taken
+from kvmha.policy.sites.site_messages import GUESTS, RESUME, WRITE
 from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, own_properties, pool_disks, site_records

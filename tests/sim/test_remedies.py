@@ -8,8 +8,8 @@ import pytest
 
 from kvmha.errors import UserError
 from kvmha.nodes import lock
+from kvmha.policy.cluster.stopped_resources import AFTER_DELAY
 from kvmha.policy.protection import REDUCED, ProtectionPoint
-from kvmha.policy.stopped_resources import AFTER_DELAY
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib.editor import find_element, set_value
 from tests.sim import clusters, faults, invariants, pace, pair, remedies, stories
@@ -57,7 +57,7 @@ def test_a_refusal_whose_remedy_is_refused_fails_its_story(monkeypatch):
     def refuse(*_arguments, **_options):
         raise UserError("not now", advise("kvmha undrain n9"))
 
-    monkeypatch.setattr("kvmha.cli.status.gather_status", refuse)
+    monkeypatch.setattr("kvmha.cli.monitoring.status.gather_status", refuse)
     with pytest.raises(Violation, match=r"^Remedies: n2# kvmha undrain n9: exit 2"):
         assert_run_refused(clusters.three_nodes(), "status", "not now", node="n2")
 

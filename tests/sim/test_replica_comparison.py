@@ -8,8 +8,8 @@ import pytest
 
 from kvmha.actions.replication import page_comparison
 from kvmha.features.backup import peer_backup
-from kvmha.policy.replica_comparison import HARMLESS_KIB
-from kvmha.policy.units import DAY_S, KIB, MIB, TIB
+from kvmha.policy.drbd.replica_comparison import HARMLESS_KIB
+from kvmha.policy.values.units import DAY_S, KIB, MIB, TIB
 from kvmha.storage.page_sums import PAGE
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.units import GIB
+from kvmha.policy.values.units import GIB
 from tests.sim import clusters
 from tests.sim.pair import fill_pool, pair, retag, snapshots
 from tests.sim.test_full_pools import find_qemu, load_module, watch, write_chunks

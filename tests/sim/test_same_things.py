@@ -10,8 +10,8 @@ import struct
 
 import pytest
 
-from kvmha.cli.remedy_commands import list_commands
-from kvmha.policy import disk_places
+from kvmha.cli.monitoring.remedy_commands import list_commands
+from kvmha.policy.disks import disk_places
 from kvmha.policy.protection import ProtectionPoint
 from kvmha.store.decoding import from_plain
 from kvmha.tools.qemu import qemu_img

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.package_updates import INSTALL_UNIT
+from kvmha.policy.maintenance.package_updates import INSTALL_UNIT
 from kvmha.tools.pacemaker.cib import shutdown_hold
 from kvmha.tools.systemd import systemctl
 from tests.sim import clusters, driver, faults, invariants

@@ -11,7 +11,7 @@ import pytest
 
 from kvmha.features.site import replica_checks, replica_files, standby
 from kvmha.features.site.this_site import open_standby
-from kvmha.policy.site_switch import DiskMark
+from kvmha.policy.sites.site_switch import DiskMark
 from kvmha.store.files import SITE_REPLICAS
 from tests.sim import clusters, invariants, sites
 from tests.sim.disk import Disk

@@ -9,8 +9,8 @@ import pytest
 
 from kvmha.actions.backup_store import catalog, changes_sender
 from kvmha.features.site import answer
-from kvmha.policy import sent_changes, site_messages
-from kvmha.policy.sent_changes import format_line, pack
+from kvmha.policy.sites import sent_changes, site_messages
+from kvmha.policy.sites.sent_changes import format_line, pack
 from tests.sim import sites
 from tests.sim.guests import END
 from tests.sim.moments import held

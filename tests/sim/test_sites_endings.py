@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.policy.site import TAKING
+from kvmha.policy.sites.site import TAKING
 from tests.sim import clusters, invariants, sites
 from tests.sim.guests import END, REWIND, STOP
 from tests.sim.moments import held

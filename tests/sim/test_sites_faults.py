@@ -12,7 +12,7 @@ import random
 
 import pytest
 
-from kvmha.policy.site_switch import GIVEN_UP
+from kvmha.policy.sites.site_switch import GIVEN_UP
 from kvmha.store import blocks
 from kvmha.tools.pacemaker import absences, cib
 from kvmha.tools.pacemaker.cib import own_properties

@@ -7,7 +7,7 @@ import json
 import pytest
 
 from kvmha.features.site.this_site import open_standby
-from kvmha.policy.site import TAKING
+from kvmha.policy.sites.site import TAKING
 from tests.sim import clusters, invariants, sites
 from tests.sim.faults import KILL
 from tests.sim.guests import END, REWIND, STOP

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.policy.site_status import ONE_SITE_S
+from kvmha.policy.sites.site_status import ONE_SITE_S
 from tests.sim import clusters, invariants, sites
 from tests.sim.faults import KILL
 from tests.sim.guests import END, REWIND, STOP, own_records

@@ -8,7 +8,7 @@ import os
 import pytest
 
 from kvmha.features.snapshots import snapshot_restore
-from kvmha.policy.units import MIB
+from kvmha.policy.values.units import MIB
 from kvmha.tools.pacemaker.cib import editor, guest_definitions
 from tests.sim import clusters, invariants
 from tests.sim.descriptors import RawStream

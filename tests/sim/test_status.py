@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.policy import fencing_proof
+from kvmha.policy.fencing import fencing_proof
 from kvmha.store.attributes import FENCE_TRIALS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import move_constraint, shutdown_hold

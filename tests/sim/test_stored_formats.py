@@ -24,7 +24,7 @@ from kvmha.actions.command_frame import claims
 from kvmha.actions.guest_config import lost_configurations
 from kvmha.actions.replication import last_equal
 from kvmha.firmware import copies
-from kvmha.policy import firmware_copies
+from kvmha.policy.guests import firmware_copies
 from kvmha.record import plain
 from kvmha.storage import definition_copies, left_disks
 from kvmha.store import blocks

@@ -10,7 +10,7 @@ import pytest
 from kvmha.actions.pools import used_parts
 from kvmha.actions.pools.drbd_storage import DrbdStorage
 from kvmha.features.backup import backup_job
-from kvmha.policy.units import GIB, MIB
+from kvmha.policy.values.units import GIB, MIB
 from kvmha.storage import copier
 from tests import replies
 from tests.sim import clusters, invariants

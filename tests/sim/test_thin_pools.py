@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.units import GIB, MIB
+from kvmha.policy.values.units import GIB, MIB
 from kvmha.storage import layers
 from kvmha.store.files import THIN_METADATA
 from tests.sim import clusters, invariants

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from kvmha.policy.disk_snapshots import UNDO_KEPT_S
+from kvmha.policy.backups.disk_snapshots import UNDO_KEPT_S
 from kvmha.store import blocks
 from kvmha.tools.domain.moved_definition import read_genid
 from tests.sim import clusters, faults, invariants

@@ -7,7 +7,7 @@ import re
 
 from kvmha.features.update import plan as update_plan
 from kvmha.features.update import runner
-from kvmha.policy.update_run import STOPPED
+from kvmha.policy.maintenance.update_run import STOPPED
 from kvmha.store.files import DRILL_RUNNER
 from tests.sim import invariants
 from tests.sim.moments import held

@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from kvmha.policy.pools import KEPT_S
-from kvmha.policy.units import MIB
+from kvmha.policy.disks.pools import KEPT_S
+from kvmha.policy.values.units import MIB
 from tests.sim import clusters, invariants
 from tests.sim.driver import check_end
 from tests.sim.guests import DROP, END, STOP

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.disk_snapshots import UNDO_KEPT_S
-from kvmha.policy.pools import KEPT_S
-from kvmha.policy.units import DAY_S
+from kvmha.policy.backups.disk_snapshots import UNDO_KEPT_S
+from kvmha.policy.disks.pools import KEPT_S
+from kvmha.policy.values.units import DAY_S
 from kvmha.tools.systemd.timer_rest import LONGEST_S
 from tests.sim import clocks, clusters, invariants, pair
 from tests.sim.guests import DROP, END, REWIND, STOP

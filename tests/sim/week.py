@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from kvmha.policy.units import MIB
+from kvmha.policy.values.units import MIB
 from tests.sim import clusters, invariants
 from tests.sim.pair import BOOT_SECTOR, IMAGE, NODES, POOLS, add_pools, pair, replica
 from tests.sim.tools import images, timers

@@ -9,7 +9,7 @@ import pytest
 from kvmha.actions.backup_store import catalog
 from kvmha.errors import UserError
 from kvmha.features.site import pull
-from kvmha.policy.site import TAKEN, TAKING
+from kvmha.policy.sites.site import TAKEN, TAKING
 from kvmha.tools.qemu.qemu_nbd import OpenImage
 from tests import private_libvirt
 from tests.site.two_sites import DAY, MIB

@@ -9,8 +9,8 @@ import pytest
 from kvmha.actions.backup_store import catalog, cluster_records, differences
 from kvmha.features.backup import maintenance
 from kvmha.features.site import pull
-from kvmha.policy import site_records
-from kvmha.policy.site import TAKEN, age_s
+from kvmha.policy.sites import site_records
+from kvmha.policy.sites.site import TAKEN, age_s
 from kvmha.store import blocks
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.site.two_sites import DAY, MIB

@@ -17,8 +17,8 @@ from kvmha.cluster.description import stored_description
 from kvmha.errors import UserError
 from kvmha.features.site import rehearsal
 from kvmha.features.site.pull_disks import DiskUpdate
-from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED
-from kvmha.policy.site import TAKEN
+from kvmha.policy.backups.backup_records import ANSWERS, BOOTED, FAILED
+from kvmha.policy.sites.site import TAKEN
 from kvmha.store import blocks
 from kvmha.store.files import REHEARSAL_LOCKS, SITE_YAML
 from kvmha.tools.linux import capacity

@@ -15,7 +15,7 @@ from kvmha.actions.backup_store.catalog import Catalog
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.state import site_state
 from kvmha.features.site import pull, this_site
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.store.files import SITE_YAML
 from tests import private_libvirt
 from tests.backup_workplace import Workplace

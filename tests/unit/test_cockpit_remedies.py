@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from kvmha.cli import remedy_commands
+from kvmha.cli.monitoring import remedy_commands
 from kvmha.features.guests import console_holder
 from kvmha.remedy import advise, join
 from tests import browser

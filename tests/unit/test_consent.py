@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from kvmha.policy.power_agents import POWER_ON_ALERT
+from kvmha.policy.fencing.power_agents import POWER_ON_ALERT
 from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 from kvmha.tools.systemd import systemctl

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from kvmha import dates
+from kvmha.host import dates
 
 
 @pytest.fixture

@@ -37,7 +37,7 @@ FEATURES = {
 STORE_CORE = ("kvmha.store.decoding", "kvmha.store.row", "kvmha.store.file_row", "kvmha.store.files")
 STORE_CORE += ("kvmha.store.attributes", "kvmha.store.blocks")
 FLOORS = (
-    {"record", "dates", "module_finder", "running_command", "system_log"},
+    {"record", "module_finder"},
     {"remedy"},
     {"errors"},
     {"host"},
@@ -111,8 +111,8 @@ HOT = {
     "kvmha", "kvmha.module_finder", "kvmha.record", "kvmha.host",
     "kvmha.ocf.codes", "kvmha.ocf.env", "kvmha.ocf.spec", "kvmha.ocf.agent", "kvmha.ocf.report",
     "kvmha.ocf.state_file",
-    "kvmha.policy.guest", "kvmha.policy.promotion", "kvmha.policy.guest_state", "kvmha.policy.network_links",
-    "kvmha.policy.peer_data", "kvmha.policy.replica",
+    "kvmha.policy.guests.guest", "kvmha.policy.guests.guest_state", "kvmha.policy.networks.network_links",
+    "kvmha.policy.drbd.promotion", "kvmha.policy.drbd.peer_data", "kvmha.policy.drbd.replica",
     "kvmha.tools.pacemaker.crm_attribute", "kvmha.tools.drbd",
     "kvmha.tools.qemu.qemu_process", "kvmha.tools.network.rtnetlink",
     "kvmha.resources.drbd", "kvmha.resources.drbd.params", "kvmha.resources.drbd.replica_state",
@@ -201,7 +201,7 @@ def imports(module: str, node: ast.AST, known: set[str], *, early: bool = True) 
             yield from imports(module, child, known, early=early and not later)
 
 
-HOLD_DRBD = ("kvmha.resources.virtual_domain.drbd_disks", "kvmha.resources.virtual_domain.libvirt_hook")
+HOLD_DRBD = ("kvmha.resources.virtual_domain.disks.drbd_disks", "kvmha.resources.virtual_domain.libvirt_hook")
 """A guest promotes its disks with the code of the agents of DRBD, and so with their guards."""
 
 
@@ -363,8 +363,12 @@ def test_every_hot_resource_is_known(checkout: Path) -> None:
         pytest.param("lab/nodes.py", "import subprocess", "only kvmha.host may", id="subprocess"),
         pytest.param("lab/nodes.py", "import os\nos.killpg(1, 9)", "only kvmha.host starts and signals", id="kill"),
         pytest.param("lab/nodes.py", "from os import execv", "only kvmha.host starts and signals", id="from-os"),
-        pytest.param("cli/status.py", "import libvirt", "only kvmha.tools.libvirt.connection and", id="libvirt"),
-        pytest.param("cli/status.py", "from lxml import etree", "only kvmha.tools.domain.editor and", id="lxml"),
+        pytest.param(
+            "cli/monitoring/status.py", "import libvirt", "only kvmha.tools.libvirt.connection and", id="libvirt"
+        ),
+        pytest.param(
+            "cli/monitoring/status.py", "from lxml import etree", "only kvmha.tools.domain.editor and", id="lxml"
+        ),
         pytest.param("attic/box.py", "import kvmha.host", "give the room attic its place", id="unknown-room"),
         pytest.param("lab/nodes.py", "from .plan import Plan", "write the whole name", id="relative"),
         pytest.param("__init__.py", "import kvmha.host", "the package itself imports nothing", id="package"),
@@ -382,7 +386,7 @@ def test_a_wrong_import_is_found(tmp_path: Path, path: str, source: str, said: s
         pytest.param("tools/ip.py", "def announce():\n  import json", id="inside-the-action"),
         pytest.param("features/site/switch.py", "import kvmha.features.guests.remove", id="feature-uses-verb"),
         pytest.param("host.py", "import os\nos.posix_spawn", id="host-starts-processes"),
-        pytest.param("cli/status.py", "from kvmha import __version__", id="the-version"),
+        pytest.param("cli/monitoring/status.py", "from kvmha import __version__", id="the-version"),
         pytest.param("resources/drbd.py", "from kvmha.tools import drbd", id="resource-uses-tool"),
     ],
 )

@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from kvmha.policy.migration_devices import MigrationReason
+from kvmha.policy.migration.migration_devices import MigrationReason
 from kvmha.policy.placement import LossPlan
 from kvmha.policy.quorum import QuorumSettings
 

@@ -33,7 +33,7 @@ NO_MESSAGES = {
     ("features/reconcile/triggers.py", " operation_key="): "XML",
     ("features/reconcile/triggers.py", "<node_state "): "XML",
     ("actions/backup_store/repository.py", "export "): "a shell's",
-    ("policy/drill_gates.py", "timed out"): "ssh's",
+    ("policy/drills/drill_gates.py", "timed out"): "ssh's",
 }
 
 CUTS = {*SEARCHES, "split", "rsplit", "compile"}
@@ -47,11 +47,11 @@ IN_WORDS = re.compile(r"(message|said|sentence|remark)\.split\(\)$")
 NAME = re.compile(r"(name|guest|node|resource|subject)$")
 
 OTHER_CUTS = {
-    ("cli/guest.py", "guest.remark.startswith(guest.name)"): "an exit reason",
+    ("cli/guests/guest.py", "guest.remark.startswith(guest.name)"): "an exit reason",
     ("errors.py", "UNCHANGED in text"): "a quoted error",
     ("remedy.py", "text.partition(': ')"): "an exit reason, or an error of the other site",
     ("features/site/last_changes.py", "line.startswith(f'{self._guest}: {SHUTTING_DOWN}')"): "a line of the other site",
-    ("policy/run_state.py", "remark.partition(' ')"): "an exit reason",
+    ("policy/guests/run_state.py", "remark.partition(' ')"): "an exit reason",
     ("storage/disk_probe.py", "text.rpartition(': ')"): "qemu-io's",
 }
 

@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.errors import UserError, describe_error
 from kvmha.host import CommandError
-from kvmha.policy.unfinished_work import UnfinishedWork
+from kvmha.policy.cluster.unfinished_work import UnfinishedWork
 from kvmha.record import plain
 from kvmha.remedy import SHELL, Advice, Remedy, advise, advise_step, join, printed_remedies, remedies_of
 from kvmha.store.decoding import from_plain

@@ -25,15 +25,15 @@ PARTS = {
     "the stop and its proof": (
         1250,
         {
-            "kvmha.policy.guest",
-            "kvmha.policy.guest_state",
+            "kvmha.policy.guests.guest",
+            "kvmha.policy.guests.guest_state",
             "kvmha.resources.virtual_domain",
             "kvmha.resources.virtual_domain.firmware_watch",
             "kvmha.resources.virtual_domain.guest_name",
             "kvmha.resources.virtual_domain.libvirt_retry",
             "kvmha.resources.virtual_domain.started_domains",
-            "kvmha.resources.virtual_domain.stop",
-            "kvmha.resources.virtual_domain.stop_helper",
+            "kvmha.resources.virtual_domain.stopping.stop",
+            "kvmha.resources.virtual_domain.stopping.stop_helper",
             "kvmha.tools.qemu.control_group",
             "kvmha.tools.qemu.qemu_process",
             "kvmha.tools.qemu.qmp",
@@ -61,8 +61,8 @@ PARTS = {
     "what is saved, and a guest that waits for others": (
         250,
         {
-            "kvmha.resources.virtual_domain.saved_state",
-            "kvmha.resources.virtual_domain.start_wait",
+            "kvmha.resources.virtual_domain.stopping.saved_state",
+            "kvmha.resources.virtual_domain.starting.start_wait",
             "kvmha.store.attributes",
             "kvmha.tools.pacemaker.attrd_updater",
             "kvmha.tools.pacemaker.csync2",
@@ -71,10 +71,10 @@ PARTS = {
     "the look at DRBD": (
         300,
         {
-            "kvmha.policy.replica",
+            "kvmha.policy.drbd.replica",
             "kvmha.resources.drbd.held_mark",
             "kvmha.resources.drbd.openers",
-            "kvmha.resources.virtual_domain.drbd_disks",
+            "kvmha.resources.virtual_domain.disks.drbd_disks",
             "kvmha.storage.disks",
             "kvmha.tools.drbd",
         },
@@ -84,7 +84,7 @@ PARTS = {
         {
             "kvmha.resources.virtual_domain.cluster_definition",
             "kvmha.resources.virtual_domain.definition",
-            "kvmha.resources.virtual_domain.running_disks",
+            "kvmha.resources.virtual_domain.disks.running_disks",
             "kvmha.storage.definition_copies",
             "kvmha.store.blocks",
             "kvmha.store.decoding",
@@ -100,10 +100,10 @@ PARTS = {
     "the trace": (
         400,
         {
-            "kvmha.dates",
+            "kvmha.host.dates",
             "kvmha.ocf.tracing",
-            "kvmha.policy.secret_names",
-            "kvmha.running_command",
+            "kvmha.policy.cluster.secret_names",
+            "kvmha.host.running_command",
             "kvmha.tools.ssh",
             "kvmha.trace",
             "kvmha.trace.arguments",
@@ -137,7 +137,7 @@ PARTS = {
             "kvmha.store.file_row",
             "kvmha.store.files",
             "kvmha.store.row",
-            "kvmha.system_log",
+            "kvmha.host.system_log",
             "kvmha.tools.pacemaker.lost_nodes",
         },
     ),

@@ -11,8 +11,7 @@ import socket
 
 import pytest
 
-from kvmha import system_log
-from kvmha.host import Host
+from kvmha.host import Host, system_log
 from kvmha.ocf import codes
 from kvmha.ocf.agent import Agent, run_action
 from kvmha.ocf.env import OcfEnv

@@ -36,8 +36,8 @@ COMPARE_CPU = """\
 import sys
 from kvmha.actions.admission.libvirt_access import connect
 from kvmha.host import Host
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.processors import CpuComparison
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.hosts.processors import CpuComparison
 libvirt = connect(Host(), timeout=200)
 answer = libvirt.compare_cpu(libvirt.live_definition(GuestIdentity(name=sys.argv[1])))
 print(answer == CpuComparison() or answer)

@@ -17,7 +17,7 @@ from kvmha.actions.guest_config import old_configurations
 from kvmha.cli.main import main
 from kvmha.cluster.description import cluster_yaml, render, stored_description
 from kvmha.host import Completed, Host
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.store import blocks
 from kvmha.tools.linux import mountinfo
 from kvmha.tools.pacemaker import cib, crm_mon

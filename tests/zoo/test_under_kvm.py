@@ -19,7 +19,7 @@ from kvmha.cluster.description import stored_description
 from kvmha.features.migration import preflight
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
-from kvmha.policy import migration_devices
+from kvmha.policy.migration import migration_devices
 from kvmha.policy.migration_preflight import judge_migration
 from kvmha.tools.domain import hyperv, sizes
 from kvmha.tools.libvirt.capabilities import Capabilities, Offer

@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.features.migration import preflight
 from kvmha.features.migration.context import MigrationContext
-from kvmha.policy.migration_devices import COLD
+from kvmha.policy.migration.migration_devices import COLD
 from kvmha.policy.migration_preflight import judge_migration
 from kvmha.tools.domain.processor import parse_cpu
 from tests import kvm

@@ -15,11 +15,11 @@ from kvmha.cluster.facts.records import definition_path
 from kvmha.cluster.state.cluster import gather_definitions
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy import guest_claims
-from kvmha.policy.guest_claims import BELOW_DISK, READ_DISK, REMEDIES, SAME_DISK, SHARES, WRITES, Claim, Conflict
-from kvmha.policy.node_facts import GuestDefinition
-from kvmha.policy.pool_users import list_names
-from kvmha.policy.pools import FIRST_MINOR, PoolDisk, belongs_to
+from kvmha.policy.disks.pool_users import list_names
+from kvmha.policy.disks.pools import FIRST_MINOR, PoolDisk, belongs_to
+from kvmha.policy.guests import guest_claims
+from kvmha.policy.guests.guest_claims import BELOW_DISK, READ_DISK, REMEDIES, SAME_DISK, SHARES, WRITES, Claim, Conflict
+from kvmha.policy.hosts.node_facts import GuestDefinition
 from kvmha.remedy import about, join
 from kvmha.storage.exclusive_use import with_aliases
 from kvmha.tools.pacemaker import cib

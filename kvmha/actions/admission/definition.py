@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from kvmha.actions.admission import device_addresses, libvirt_access
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, Host
-from kvmha.policy.formats import format_list
+from kvmha.policy.values.formats import format_list
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import QEMU_ARGUMENTS, completion, editor, graphics_passwords, parse_identity, parse_tree

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from kvmha.actions.admission import libvirt_access
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, Host
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.files import STAND_IN_LOCK
 from kvmha.tools.domain import addresses, disk_order, editor, parse_identity, stand_in

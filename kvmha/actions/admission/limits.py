@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterator
 
 from kvmha.host import CommandError, Host
-from kvmha.policy import migration_devices
+from kvmha.policy.migration import migration_devices
 from kvmha.storage import layers
 from kvmha.tools.domain import devices, sizes
 from kvmha.tools.domain.disks import Disk, parse_hard_disks

@@ -15,7 +15,7 @@ from kvmha.cluster.state.missing_files import STORAGE_LIMIT, find_missing_files,
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandTimeout, Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.libvirt import is_waiting_for_memory

@@ -10,7 +10,7 @@ from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.cluster.state.missing_needs import LibvirtView, SshView, find_missing, list_needs
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_tree

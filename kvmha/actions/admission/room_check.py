@@ -9,7 +9,7 @@ from kvmha.cluster.state.stopped_resources import simulate_until_idle
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.policy import placement
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.placement import PlacementCluster, admission
 from kvmha.record import Record
 from kvmha.remedy import about, join, with_remedy

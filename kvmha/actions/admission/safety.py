@@ -9,7 +9,7 @@ from kvmha.cluster.description import primary_role
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.policy.program_version import parse_version
+from kvmha.policy.hosts.program_version import parse_version
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.pacemaker import crm_resource, crm_simulate, pacemaker_ipc
 from kvmha.tools.pacemaker.cib import Cib

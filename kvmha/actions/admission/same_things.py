@@ -12,7 +12,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandTimeout, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call, OldNodeError
-from kvmha.policy import disk_places
+from kvmha.policy.disks import disk_places
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.storage.places import read_places

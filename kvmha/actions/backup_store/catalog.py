@@ -12,10 +12,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from kvmha.host import Host
-from kvmha.policy.backup_records import is_past
-from kvmha.policy.disk_pieces import SECOND, ZEROS, piece_index
-from kvmha.policy.renamed_backups import Rename, find_owner, follow_renames, is_same_guest
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.backup_records import is_past
+from kvmha.policy.backups.disk_pieces import SECOND, ZEROS, piece_index
+from kvmha.policy.backups.renamed_backups import Rename, find_owner, follow_renames, is_same_guest
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.tools.restic import QUERY_LIMIT, Restic, Snapshot, StoredFile
 
 FORMATS = {"kvmha-1": 1, "kvmha-2": 2}

@@ -15,10 +15,10 @@ from kvmha.actions.backup_store.disk_pieces import mounted_pieces
 from kvmha.actions.backup_store.stored_guest import MOST_BYTES
 from kvmha.actions.guest_data.guest_view import DiskView, GuestView
 from kvmha.host import Host
-from kvmha.policy import sent_changes
-from kvmha.policy.disk_pieces import SECOND, piece_path
-from kvmha.policy.sent_changes import SentBackup, SentLine, SentPiece, locate_piece, unpack, unpack_parts
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.disk_pieces import SECOND, piece_path
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites import sent_changes
+from kvmha.policy.sites.sent_changes import SentBackup, SentLine, SentPiece, locate_piece, unpack, unpack_parts
 from kvmha.record import Record
 from kvmha.storage import layers
 from kvmha.tools.domain.disks import Disk

@@ -10,8 +10,9 @@ from kvmha.actions.backup_store.zero_parts import open_reader
 from kvmha.actions.command_frame.progress import Say
 from kvmha.actions.guest_data.guest_view import GuestView
 from kvmha.host import CommandError
-from kvmha.policy.disk_pieces import PiecePlan
-from kvmha.policy.sent_changes import (
+from kvmha.policy.backups.disk_pieces import PiecePlan
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites.sent_changes import (
     MOST_BYTES,
     SentBackup,
     SentLine,
@@ -22,7 +23,6 @@ from kvmha.policy.sent_changes import (
     pack,
     split_parts,
 )
-from kvmha.policy.stored_backups import Backup
 
 
 def send_changes(

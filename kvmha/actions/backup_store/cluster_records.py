@@ -12,9 +12,9 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy import backup_records
-from kvmha.policy.backup_plan import ClusterBackups
-from kvmha.policy.backup_records import BackupRecord, ProofRecord, UpkeepRecord
+from kvmha.policy.backups import backup_records
+from kvmha.policy.backups.backup_plan import ClusterBackups
+from kvmha.policy.backups.backup_records import BackupRecord, ProofRecord, UpkeepRecord
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.blocks import BACKUPS, PROOFS, UPKEEP
 from kvmha.tools.pacemaker import cib

@@ -17,10 +17,10 @@ from kvmha.actions.backup_store.stored_pieces import PieceReader
 from kvmha.actions.command_frame.progress import Say, say_nothing
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.policy.disk_pieces import piece_size
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.pulled_backups import DiskChange, backup_error, count_data, parse_pieces, plan_change
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.disk_pieces import piece_size
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites.pulled_backups import DiskChange, backup_error, count_data, parse_pieces, plan_change
+from kvmha.policy.values.formats import format_bytes
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.storage import layers

@@ -11,9 +11,9 @@ from kvmha.actions.backup_store.stored_pieces import STEP, PieceReader
 from kvmha.actions.command_frame.progress import Say, say_nothing
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy import byte_ranges
-from kvmha.policy.disk_pieces import count_pieces
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups import byte_ranges
+from kvmha.policy.backups.disk_pieces import count_pieces
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.remedy import about, advise
 from kvmha.storage import layers, thin_blocks
 from kvmha.tools.domain.disks import Disk

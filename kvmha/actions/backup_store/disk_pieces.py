@@ -15,8 +15,8 @@ from collections.abc import Iterator, Mapping
 
 from kvmha.actions.guest_data.guest_view import GuestView
 from kvmha.host import CommandError, Host, ending_with_us
-from kvmha.policy import byte_ranges
-from kvmha.policy.disk_pieces import SECOND, piece_path, piece_sizes
+from kvmha.policy.backups import byte_ranges
+from kvmha.policy.backups.disk_pieces import SECOND, piece_path, piece_sizes
 from kvmha.store.files import DISK_PIECES
 from kvmha.tools.nbd import nbd_export
 

@@ -14,10 +14,10 @@ from kvmha.cluster.state import steady_clock
 from kvmha.cluster.state.backup_programs import find_missing_programs
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, Host
-from kvmha.policy import stored_backups
-from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups import stored_backups
+from kvmha.policy.backups.backup_plan import BackupSettings, ClusterBackups
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.restic import QUERY_LIMIT, RepositoryMissingError, Restic, ResticError

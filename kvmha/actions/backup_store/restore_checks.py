@@ -12,8 +12,8 @@ from collections.abc import Iterator, Sequence
 from kvmha.actions.backup_store.stored_pieces import read_files
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy.disk_pieces import piece_path
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.disk_pieces import piece_path
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.remedy import about
 from kvmha.storage.disks import find_disks, read_chain
 from kvmha.tools.domain import parse_identity

@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterator, Mapping
 from kvmha.actions.backup_store.catalog import find_pieces
 from kvmha.actions.backup_store.stored_guest import LIVE_DEFINITION, MOST_BYTES
 from kvmha.host import Host
-from kvmha.policy.disk_pieces import piece_path, piece_size
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.disk_pieces import piece_path, piece_size
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.store.files import REPOSITORY_MOUNT
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_nbd

@@ -8,7 +8,6 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping
 
-from kvmha import system_log
 from kvmha.actions.backup_store import changes_sender
 from kvmha.actions.backup_store.catalog import (
     FORMAT,
@@ -25,12 +24,12 @@ from kvmha.actions.backup_store.zero_parts import find_empty_pieces, find_zero_p
 from kvmha.actions.command_frame.progress import Progress, Say, say_nothing
 from kvmha.actions.guest_data.guest_view import DiskView, GuestView
 from kvmha.cluster.state.secret_files import keyed_digest
-from kvmha.host import Host
-from kvmha.policy import byte_ranges, stored_backups
-from kvmha.policy.disk_pieces import PiecePlan, piece_path, piece_size, piece_sizes, plan_pieces
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.renamed_backups import is_same_guest
-from kvmha.policy.stored_backups import Backup
+from kvmha.host import Host, system_log
+from kvmha.policy.backups import byte_ranges, stored_backups
+from kvmha.policy.backups.disk_pieces import PiecePlan, piece_path, piece_size, piece_sizes, plan_pieces
+from kvmha.policy.backups.renamed_backups import is_same_guest
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.values.formats import format_bytes
 from kvmha.record import Record
 from kvmha.tools.restic import IncompleteBackupError, Restic, ResticError, StoredFile
 

@@ -13,10 +13,10 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.firmware.paths import parse_paths
 from kvmha.host import CommandError, Host
-from kvmha.policy import byte_ranges
-from kvmha.policy.disk_pieces import piece_sizes
-from kvmha.policy.formats import format_list
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups import byte_ranges
+from kvmha.policy.backups.disk_pieces import piece_sizes
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.values.formats import format_list
 from kvmha.remedy import about, advise
 from kvmha.storage import layers, thin_blocks
 from kvmha.tools.domain.disks import Disk

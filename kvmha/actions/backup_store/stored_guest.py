@@ -24,8 +24,8 @@ from kvmha.errors import UserError
 from kvmha.firmware import copies
 from kvmha.firmware.paths import NVRAM, TPM_STATES
 from kvmha.host import Host
-from kvmha.policy.start_order import put_named_first
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.guests.start_order import put_named_first
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.domain import addresses, completion, new_machine, parse_identity, parse_tree

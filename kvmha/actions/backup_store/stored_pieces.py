@@ -19,9 +19,9 @@ from kvmha.actions.backup_store.catalog import NOT_WHOLE, find_pieces, is_whole
 from kvmha.actions.command_frame.progress import Progress, Say, say_nothing
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy.disk_pieces import piece_index, piece_path, piece_size
-from kvmha.policy.formats import format_count
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.disk_pieces import piece_index, piece_path, piece_size
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.values.formats import format_count
 from kvmha.remedy import about
 from kvmha.tools.restic import Restic, ResticError
 

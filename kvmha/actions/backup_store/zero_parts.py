@@ -10,7 +10,7 @@ import stat
 from collections.abc import Callable, Iterator, Sequence
 
 from kvmha.host import CommandError
-from kvmha.policy.disk_pieces import piece_size
+from kvmha.policy.backups.disk_pieces import piece_size
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu.qemu_nbd import OpenImage
 

@@ -17,7 +17,7 @@ from kvmha.actions.command_frame import tasks
 from kvmha.host import CommandError, Host
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.claims import STOP, Claim, describe, is_rival, makes_way
+from kvmha.policy.cluster.claims import STOP, Claim, describe, is_rival, makes_way
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.attributes import CLAIMS

@@ -15,8 +15,8 @@ from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.nodes.calls import Call
 from kvmha.nodes.members import read_node_names
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy.claims import Claim
-from kvmha.policy.unfinished_work import UnfinishedWork
+from kvmha.policy.cluster.claims import Claim
+from kvmha.policy.cluster.unfinished_work import UnfinishedWork
 from kvmha.record import Record
 from kvmha.remedy import advise, join
 

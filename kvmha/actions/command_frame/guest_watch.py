@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from kvmha.cluster.state import cluster_source, stopped_resources
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
-from kvmha.policy.cluster_snapshot import REDUCED, ClusterSnapshot, Resource
+from kvmha.policy.cluster.cluster_snapshot import REDUCED, ClusterSnapshot, Resource
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import promotion_constraints

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable
 
 from kvmha.host import Host
-from kvmha.policy.formats import format_bytes, format_duration
+from kvmha.policy.values.formats import format_bytes, format_duration
 
 Say = Callable[[str], object]
 

@@ -13,13 +13,8 @@ from collections.abc import Collection, Iterable, Iterator
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy.claims import READ, Claim
-from kvmha.policy.formats import format_size
-from kvmha.policy.pool_users import is_named
-from kvmha.policy.pools import PoolDisk
-from kvmha.policy.site import RETURNING, TAKING
-from kvmha.policy.site_switch import Absence
-from kvmha.policy.unfinished_work import (
+from kvmha.policy.cluster.claims import READ, Claim
+from kvmha.policy.cluster.unfinished_work import (
     ADD,
     AWAY,
     GROW,
@@ -35,6 +30,11 @@ from kvmha.policy.unfinished_work import (
     describe,
     is_refused,
 )
+from kvmha.policy.disks.pool_users import is_named
+from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.sites.site import RETURNING, TAKING
+from kvmha.policy.sites.site_switch import Absence
+from kvmha.policy.values.formats import format_size
 from kvmha.remedy import advise
 from kvmha.store.blocks import ABSENCES, RENAMES
 from kvmha.store.files import GUEST_FILES

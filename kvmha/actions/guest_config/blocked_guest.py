@@ -9,7 +9,7 @@ import functools
 
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
-from kvmha.policy.scheduler_plan import PlannedChange
+from kvmha.policy.cluster.scheduler_plan import PlannedChange
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, node_clocks, probes
 from kvmha.tools.pacemaker.cib import Document, Element, move_constraint, simulated_events, stay_constraint
 from kvmha.tools.pacemaker.crm_mon import ResourceStatus

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
-from kvmha.policy.cluster_snapshot import INFINITY, parse_score
+from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
 from kvmha.tools.pacemaker import crm_resource, probes
 from kvmha.tools.pacemaker.cib import Cib, Element, move_constraint, node_status
 from kvmha.tools.pacemaker.crm_mon import ResourceStatus

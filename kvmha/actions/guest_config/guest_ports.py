@@ -15,8 +15,8 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import vlan_bridges
-from kvmha.policy.vlan_bridges import LAST_VLAN, LONGEST_NAME
+from kvmha.policy.networks import vlan_bridges
+from kvmha.policy.networks.vlan_bridges import LAST_VLAN, LONGEST_NAME
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools import libvirt

@@ -17,9 +17,9 @@ from kvmha.cluster.state import node_processors
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes import own_name
-from kvmha.policy import cluster_processor
-from kvmha.policy.cluster_processor import CLUSTER, describe_cpu, describe_lacks, find_chipset
-from kvmha.policy.processors import Cpu
+from kvmha.policy.hosts import cluster_processor
+from kvmha.policy.hosts.cluster_processor import CLUSTER, describe_cpu, describe_lacks, find_chipset
+from kvmha.policy.hosts.processors import Cpu
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.accelerator import is_emulated

@@ -29,8 +29,8 @@ from kvmha.cluster.state import cluster_source
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import ObjectionsError, UserError
 from kvmha.host import Host
-from kvmha.policy.claims import CHANGE, ClaimKind
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.cluster.claims import CHANGE, ClaimKind
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import left_disks

@@ -17,7 +17,7 @@ from kvmha.cluster.description.fields.resources import GUEST
 from kvmha.cluster.description.live_fields import read_fields
 from kvmha.cluster.description.yaml_reader import build_record, defaults
 from kvmha.host import Host
-from kvmha.policy.start_checks import NFS_LEASE_S
+from kvmha.policy.guests.start_checks import NFS_LEASE_S
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Cib, Resource, pool_disks
 

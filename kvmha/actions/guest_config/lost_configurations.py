@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from kvmha import dates
 from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS
-from kvmha.host import Host
-from kvmha.policy.formats import format_count
+from kvmha.host import Host, dates
 from kvmha.policy.protection import REDUCED, ProtectionPoint
+from kvmha.policy.values.formats import format_count
 from kvmha.remedy import advise
 from kvmha.store.attributes import LOST_CONFIGURATION
 from kvmha.store.blocks import DESCRIPTION

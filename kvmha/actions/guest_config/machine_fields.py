@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from kvmha.errors import UserError
-from kvmha.policy import units
-from kvmha.policy.cluster_processor import EXPECTED_CPU, EXPECTED_MACHINE
+from kvmha.policy.hosts.cluster_processor import EXPECTED_CPU, EXPECTED_MACHINE
+from kvmha.policy.values import units
 from kvmha.remedy import about
 
 TYPE_CHECKING = False

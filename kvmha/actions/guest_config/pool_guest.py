@@ -13,7 +13,6 @@ import uuid
 from collections.abc import Callable, Iterable, Sequence
 from typing import NoReturn
 
-from kvmha import dates
 from kvmha.actions.admission import conflicts, definition, libvirt_access, safety
 from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.guest_config import change, guest_fields
@@ -23,10 +22,10 @@ from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.pools import held_disks
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.errors import UserError, advise_again
-from kvmha.host import Host
-from kvmha.policy.formats import format_bytes, format_list
-from kvmha.policy.pool_users import is_named
-from kvmha.policy.pools import DELETING, MADE, MAKING, PoolDisk
+from kvmha.host import Host, dates
+from kvmha.policy.disks.pool_users import is_named
+from kvmha.policy.disks.pools import DELETING, MADE, MAKING, PoolDisk
+from kvmha.policy.values.formats import format_bytes, format_list
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.domain import new_machine

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kvmha import dates
 from kvmha.cluster.state.live import LiveCluster
+from kvmha.host import dates
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.protection.node_points import RESTART_MARK

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.alert import frozen_guest
 from kvmha.host import CommandError, Host
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.store.files import FREEZE_LOCKS
 from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.libvirt import LibvirtError

@@ -14,7 +14,7 @@ from kvmha.firmware.copies import MAX_BYTES
 from kvmha.firmware.paths import NVRAM, TPM_FOLDER, TPM_STATES
 from kvmha.firmware.state import GuestFirmware
 from kvmha.host import Host
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.storage import guest_user

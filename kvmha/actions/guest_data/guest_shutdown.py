@@ -13,7 +13,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
-from kvmha import running_command
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.command_frame.frame import Operation, UnfinishedError
 from kvmha.actions.command_frame.progress import Say
@@ -22,10 +21,10 @@ from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.cluster.facts.records import ADDRESS_AGENTS, GUEST_AGENTS
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError, Host, running_command
 from kvmha.host.interruption import Undisturbed
-from kvmha.policy import guest_state
-from kvmha.policy.guest import GuestState
+from kvmha.policy.guests import guest_state
+from kvmha.policy.guests.guest import GuestState
 from kvmha.policy.timing import STOP_RESERVE_S
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.libvirt import LibvirtError, kept_shutdown

@@ -11,9 +11,9 @@ from kvmha.cluster.state.guest_identity import effective_params
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.holds import DISK_COPY, MOVE
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Resource
+from kvmha.policy.cluster.holds import DISK_COPY, MOVE
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.pacemaker.cib import Document, guest_definitions
 from kvmha.tools.qemu import qemu_process
 

@@ -23,9 +23,9 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy import stopped_resources
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.cluster import stopped_resources
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers

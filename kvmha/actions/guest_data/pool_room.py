@@ -9,17 +9,18 @@ import contextlib
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
-from kvmha import alert, system_log
+from kvmha import alert
 from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.guest_data import removed_snapshots, snapshot_volumes
 from kvmha.actions.guest_data.snapshot_volumes import StoredSnapshot
-from kvmha.host import CommandError, CommandMissing, Host
+from kvmha.host import CommandError, CommandMissing, Host, system_log
 from kvmha.nodes import own_name
-from kvmha.policy import disk_snapshots, thin_room
-from kvmha.policy.claims import READ
-from kvmha.policy.disk_snapshots import DiskSnapshot
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.thin_room import KEEP_LIMIT_PERCENT
+from kvmha.policy.backups import disk_snapshots
+from kvmha.policy.backups.disk_snapshots import DiskSnapshot
+from kvmha.policy.cluster.claims import READ
+from kvmha.policy.disks import thin_room
+from kvmha.policy.disks.thin_room import KEEP_LIMIT_PERCENT
+from kvmha.policy.values.formats import format_bytes
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.block.lvm import ThinPool

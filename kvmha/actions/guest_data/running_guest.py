@@ -9,7 +9,7 @@ from kvmha.cluster.state.guest_identity import effective_params, read_guest_iden
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.resources.virtual_domain.definition import parse_domain
 from kvmha.tools.libvirt import LibvirtError, domain_log
 from kvmha.tools.pacemaker.cib import Cib

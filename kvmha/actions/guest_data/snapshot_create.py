@@ -13,7 +13,7 @@ from kvmha.actions.guest_data.thin_replicas import NotThinError, ReplicatedDisk
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.host.interruption import Undisturbed
-from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, DiskSnapshot
+from kvmha.policy.backups.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, DiskSnapshot
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.block import lvm

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from kvmha.host import Host
-from kvmha.policy.disk_snapshots import DiskSnapshot
+from kvmha.policy.backups.disk_snapshots import DiskSnapshot
 from kvmha.record import Record
 from kvmha.tools.block import lvm
 from kvmha.tools.block.lvm import ThinVolume

@@ -10,8 +10,8 @@ from kvmha.actions.pools import held_disks
 from kvmha.errors import UserError
 from kvmha.host import CommandMissing, Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.replica import IN_STEP, PRIMARY
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.drbd.replica import IN_STEP, PRIMARY
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools import drbd

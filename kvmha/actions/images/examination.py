@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from kvmha.host import CommandError, Host, ending_with_us
-from kvmha.policy.boot_choice import DiskContent
-from kvmha.policy.foreign_machine import SourceError
-from kvmha.policy.formats import format_bytes
+from kvmha.policy.imports.boot_choice import DiskContent
+from kvmha.policy.imports.foreign_machine import SourceError
+from kvmha.policy.values.formats import format_bytes
 from kvmha.storage.copier import Piece
 from kvmha.tools.guest_images import boot_sectors
 from kvmha.tools.qemu import qemu_block, qemu_img, qemu_io

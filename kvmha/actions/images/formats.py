@@ -8,8 +8,8 @@ import shlex
 from kvmha.actions.images import downloads, examination
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.policy.boot_choice import DiskContent
-from kvmha.policy.foreign_machine import SourceError
+from kvmha.policy.imports.boot_choice import DiskContent
+from kvmha.policy.imports.foreign_machine import SourceError
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.storage.copier import Piece

@@ -11,8 +11,8 @@ from kvmha.actions.images.catalog import FILE, ISO, NAME, Image
 from kvmha.errors import UserError, cannot_write
 from kvmha.host import Host
 from kvmha.nodes import lock, own_name
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.units import GIB
+from kvmha.policy.values.formats import format_bytes
+from kvmha.policy.values.units import GIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.storage import guest_user

@@ -12,7 +12,7 @@ from kvmha.actions.images import catalog, downloads
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.secret_names import hide_addresses
+from kvmha.policy.cluster.secret_names import hide_addresses
 from kvmha.record import Record
 from kvmha.remedy import about
 

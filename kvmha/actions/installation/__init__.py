@@ -14,7 +14,7 @@ from pathlib import Path
 import kvmha
 from kvmha.errors import UNCHANGED, UserError
 from kvmha.host import Host
-from kvmha.policy.formats import format_list
+from kvmha.policy.values.formats import format_list
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.libvirt import hook

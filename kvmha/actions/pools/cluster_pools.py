@@ -20,11 +20,11 @@ from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
-from kvmha.policy import pools
-from kvmha.policy.claims import READ
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.pool_state import PRUNE_NOW
-from kvmha.policy.pools import MADE, MAKING, READY, PoolDisk
+from kvmha.policy.cluster.claims import READ
+from kvmha.policy.disks import pools
+from kvmha.policy.disks.pool_state import PRUNE_NOW
+from kvmha.policy.disks.pools import MADE, MAKING, READY, PoolDisk
+from kvmha.policy.values.formats import format_bytes
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker import cib, node_clocks
 from kvmha.tools.pacemaker.cib import Cib, Element, pool_disks

@@ -14,10 +14,10 @@ from kvmha.cluster.state import steady_clock
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, Host
 from kvmha.nodes.calls import Call, Nothing
-from kvmha.policy import pool_users
-from kvmha.policy.guest_claims import STANDS_ON, WRITES, Claim
-from kvmha.policy.pool_users import DiskUsers, NodeUsers
-from kvmha.policy.pools import KEPT_S, PoolDisk
+from kvmha.policy.disks import pool_users
+from kvmha.policy.disks.pool_users import DiskUsers, NodeUsers
+from kvmha.policy.disks.pools import KEPT_S, PoolDisk
+from kvmha.policy.guests.guest_claims import STANDS_ON, WRITES, Claim
 from kvmha.storage.disks import find_disks, read_chain
 from kvmha.storage.exclusive_use import read_claims, with_aliases
 from kvmha.tools.domain.disks import Disk

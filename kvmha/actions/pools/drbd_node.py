@@ -10,9 +10,9 @@ from kvmha import FENCE_MARKS, SPLIT_BRAIN_MARKS
 from kvmha.cluster.description.node_files import with_host_name
 from kvmha.cluster.description.pool_resources import data_volume, metadata_volume
 from kvmha.host import CommandError, Host
-from kvmha.policy.pools import PoolDisk
-from kvmha.policy.replica import Replica
-from kvmha.policy.units import MIB
+from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.drbd.replica import Replica
+from kvmha.policy.values.units import MIB
 from kvmha.record import Record
 from kvmha.resources.drbd import lasting_file
 from kvmha.store.files import PEER_DATA

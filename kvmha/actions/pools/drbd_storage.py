@@ -25,10 +25,10 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy import pools, thin_layout
-from kvmha.policy.holds import MISSING
-from kvmha.policy.pools import MADE, MAKING, READY, PoolDisk, PoolUse
-from kvmha.policy.replica import IN_STEP, Replica
+from kvmha.policy.cluster.holds import MISSING
+from kvmha.policy.disks import pools, thin_layout
+from kvmha.policy.disks.pools import MADE, MAKING, READY, PoolDisk, PoolUse
+from kvmha.policy.drbd.replica import IN_STEP, Replica
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.block import lvm, thin_pools

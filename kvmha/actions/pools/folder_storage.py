@@ -15,8 +15,8 @@ from kvmha.actions.pools.disk_element import make_disk_element
 from kvmha.actions.pools.storage import PoolStorage
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, Completed
-from kvmha.policy.pools import MAKING, PoolDisk, PoolUse
-from kvmha.policy.start_checks import NFS_LEASE_S
+from kvmha.policy.disks.pools import MAKING, PoolDisk, PoolUse
+from kvmha.policy.guests.start_checks import NFS_LEASE_S
 from kvmha.remedy import about
 from kvmha.storage import guest_user
 from kvmha.storage.copier import DiskImage

@@ -11,16 +11,16 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX, running_command
+from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, advise_again
-from kvmha.host import CommandError, Host, ending_with_us
+from kvmha.host import CommandError, Host, ending_with_us, running_command
 from kvmha.host.interruption import Interruptible
 from kvmha.nodes import calls
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.nodes.calls import Call, Named, Nothing
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.replica import Replica
+from kvmha.policy.drbd.replica import Replica
 from kvmha.remedy import about, advise
 from kvmha.resources.drbd import held_role
 from kvmha.store.attributes import HELD_ROLE

@@ -8,10 +8,10 @@ from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, Host
-from kvmha.policy.holds import TOO_SMALL
-from kvmha.policy.peer_data import EQUAL, is_same_node
-from kvmha.policy.pools import PoolDisk
-from kvmha.policy.replica import CONNECTED, DISK_OLDER, Replica
+from kvmha.policy.cluster.holds import TOO_SMALL
+from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.drbd.peer_data import EQUAL, is_same_node
+from kvmha.policy.drbd.replica import CONNECTED, DISK_OLDER, Replica
 from kvmha.resources.drbd import peer_data_store
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands

@@ -19,10 +19,10 @@ from kvmha.actions.pools.storage import PoolStorage
 from kvmha.cluster.description.pool_resources import data_volume
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.policy import pool_growth, pool_state, repair_plan
-from kvmha.policy.pool_growth import Point
-from kvmha.policy.pool_state import PoolFill, PoolProblem, PoolSample, name_first
-from kvmha.policy.pools import READY, PoolUse
+from kvmha.policy.disks import pool_growth, pool_state, repair_plan
+from kvmha.policy.disks.pool_growth import Point
+from kvmha.policy.disks.pool_state import PoolFill, PoolProblem, PoolSample, name_first
+from kvmha.policy.disks.pools import READY, PoolUse
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN
 from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.store.files import POOL_SAMPLES

@@ -19,9 +19,9 @@ from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.cluster.description.pool_resources import drbd_resource, metadata_volume
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import byte_ranges
-from kvmha.policy.byte_ranges import Ranges
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.backups import byte_ranges
+from kvmha.policy.backups.byte_ranges import Ranges
+from kvmha.policy.disks.pools import PoolDisk
 from kvmha.storage.page_sums import PAGE
 from kvmha.store.files import METADATA_DUMPS
 from kvmha.tools.drbd import generation, metadata_dump

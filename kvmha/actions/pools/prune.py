@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha import dates, system_log
 from kvmha.actions.admission import safety
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools import disk_users
@@ -12,11 +11,11 @@ from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.state import steady_clock
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.host import CommandError
-from kvmha.policy import pool_users
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.pool_users import DELETE, KEPT, NOT_KNOWN, UNUSED, USED, USED_AGAIN, DiskUsers
-from kvmha.policy.pools import DELETING, KEPT_S, PoolDisk
+from kvmha.host import CommandError, dates, system_log
+from kvmha.policy.disks import pool_users
+from kvmha.policy.disks.pool_users import DELETE, KEPT, NOT_KNOWN, UNUSED, USED, USED_AGAIN, DiskUsers
+from kvmha.policy.disks.pools import DELETING, KEPT_S, PoolDisk
+from kvmha.policy.values.formats import format_bytes
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.blocks import DEFINITIONS, REPLICAS

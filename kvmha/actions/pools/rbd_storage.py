@@ -14,7 +14,7 @@ from kvmha.actions.pools.disk_element import make_disk_element
 from kvmha.actions.pools.storage import PoolStorage
 from kvmha.errors import UserError
 from kvmha.host import CommandError
-from kvmha.policy.pools import MAKING, READY, PoolDisk, PoolUse
+from kvmha.policy.disks.pools import MAKING, READY, PoolDisk, PoolUse
 from kvmha.remedy import with_remedy
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.ceph import cluster, rbd

@@ -16,13 +16,13 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
-from kvmha.policy import pool_users, repair_plan
-from kvmha.policy.cluster_snapshot import parse_score
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.holds import MISSING, POOL_FULL, TOO_SMALL
-from kvmha.policy.pools import DELETING, MADE, READY, PoolDisk
-from kvmha.policy.repair_plan import MAKE, NO_ROOM, WAIT, LackingReplica, RepairVerdict
-from kvmha.policy.replica import DISKLESS
+from kvmha.policy.cluster.cluster_snapshot import parse_score
+from kvmha.policy.cluster.holds import MISSING, POOL_FULL, TOO_SMALL
+from kvmha.policy.disks import pool_users, repair_plan
+from kvmha.policy.disks.pools import DELETING, MADE, READY, PoolDisk
+from kvmha.policy.disks.repair_plan import MAKE, NO_ROOM, WAIT, LackingReplica, RepairVerdict
+from kvmha.policy.drbd.replica import DISKLESS
+from kvmha.policy.values.formats import format_bytes
 from kvmha.record import Record
 from kvmha.remedy import about, advise, join, with_remedy
 from kvmha.tools.block.lvm import Volume

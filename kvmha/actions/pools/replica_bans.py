@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from kvmha.cluster.description.resource_ids import drbd_clone_id
-from kvmha.policy.holds import MISSING, POOL_FULL, REPLICA_BANS, TOO_SMALL
-from kvmha.policy.pool_state import MORE_ROOM, PoolProblem, PoolSample, name_first
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.cluster.holds import MISSING, POOL_FULL, REPLICA_BANS, TOO_SMALL
+from kvmha.policy.disks.pool_state import MORE_ROOM, PoolProblem, PoolSample, name_first
+from kvmha.policy.disks.pools import PoolDisk
 from kvmha.policy.protection import REDUCED
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Cib, Element, holds

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy import replica_comparison
+from kvmha.policy.drbd import replica_comparison
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.pacemaker.cib import Cib, comparisons, pool_disks
 

@@ -8,8 +8,8 @@ from xml.etree import ElementTree
 
 from kvmha.cluster.description.fields import ClusterDescription, Pool
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.pools import PoolDisk, PoolUse
-from kvmha.policy.units import MIB
+from kvmha.policy.disks.pools import PoolDisk, PoolUse
+from kvmha.policy.values.units import MIB
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.pacemaker.cib import Cib, Element
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus

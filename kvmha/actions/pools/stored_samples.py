@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from kvmha.policy import pool_state
-from kvmha.policy.pool_growth import Point
-from kvmha.policy.pool_state import PoolSample, PoolState
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.disks import pool_state
+from kvmha.policy.disks.pool_growth import Point
+from kvmha.policy.disks.pool_state import PoolSample, PoolState
+from kvmha.policy.disks.pools import PoolDisk
 from kvmha.record import Record
 from kvmha.store.files import POOL_HISTORY, POOL_SAMPLES
 

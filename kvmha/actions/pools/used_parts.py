@@ -5,8 +5,8 @@ from __future__ import annotations
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call
-from kvmha.policy import byte_ranges
-from kvmha.policy.byte_ranges import Ranges
+from kvmha.policy.backups import byte_ranges
+from kvmha.policy.backups.byte_ranges import Ranges
 from kvmha.record import Record
 from kvmha.storage import thin_blocks
 from kvmha.tools.block import lvm

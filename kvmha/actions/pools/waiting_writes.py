@@ -12,8 +12,8 @@ from kvmha.cluster.state.guest_identity import effective_params
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import pool_state
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.disks import pool_state
+from kvmha.policy.disks.pools import PoolDisk
 from kvmha.remedy import about
 from kvmha.tools.block import dmsetup, thin_pools
 from kvmha.tools.pacemaker.cib import Document, pool_disks

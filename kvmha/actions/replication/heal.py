@@ -17,10 +17,10 @@ from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.nodes import calls
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call
-from kvmha.policy import split_brain
-from kvmha.policy.formats import format_list
-from kvmha.policy.replica import CONNECTED, STANDALONE
-from kvmha.policy.split_brain import SplitReplica
+from kvmha.policy.drbd import split_brain
+from kvmha.policy.drbd.replica import CONNECTED, STANDALONE
+from kvmha.policy.drbd.split_brain import SplitReplica
+from kvmha.policy.values.formats import format_list
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.resources.drbd import peer_data_store, split_brain_mark

@@ -17,11 +17,11 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import replica_comparison
-from kvmha.policy.claims import READ
-from kvmha.policy.pools import PoolDisk
-from kvmha.policy.replica import CONNECTED, DISKLESS, PRIMARY
-from kvmha.policy.replica_comparison import ReplicaComparison
+from kvmha.policy.cluster.claims import READ
+from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.drbd import replica_comparison
+from kvmha.policy.drbd.replica import CONNECTED, DISKLESS, PRIMARY
+from kvmha.policy.drbd.replica_comparison import ReplicaComparison
 from kvmha.remedy import about, advise, join
 from kvmha.resources.drbd.local_replica import LocalReplica
 from kvmha.tools import drbd

@@ -20,11 +20,11 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy import byte_ranges
-from kvmha.policy.byte_ranges import Ranges
-from kvmha.policy.pools import PoolDisk
-from kvmha.policy.replica_comparison import ReplicaComparison
-from kvmha.policy.units import KIB, MIB
+from kvmha.policy.backups import byte_ranges
+from kvmha.policy.backups.byte_ranges import Ranges
+from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.drbd.replica_comparison import ReplicaComparison
+from kvmha.policy.values.units import KIB, MIB
 from kvmha.record import Record
 from kvmha.storage import page_sums
 from kvmha.storage.page_sums import DIGITS, PAGE

@@ -13,10 +13,10 @@ from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.ocf import state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy import data_loss, promotion
-from kvmha.policy.data_loss import DataLoss
-from kvmha.policy.formats import format_duration
-from kvmha.policy.replica import STANDALONE
+from kvmha.policy.drbd import data_loss, promotion
+from kvmha.policy.drbd.data_loss import DataLoss
+from kvmha.policy.drbd.replica import STANDALONE
+from kvmha.policy.values.formats import format_duration
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.resources.drbd import cluster_nodes, handler_call, held_role, peer_data_store, replica_state

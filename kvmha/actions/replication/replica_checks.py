@@ -7,8 +7,8 @@ import functools
 from kvmha.actions.replication.storage_report import StorageCheck, measure_latency
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.replica import PRIMARY, Volume
-from kvmha.policy.units import KIB
+from kvmha.policy.drbd.replica import PRIMARY, Volume
+from kvmha.policy.values.units import KIB
 from kvmha.resources.drbd import openers
 from kvmha.resources.drbd.local_replica import LocalReplica
 from kvmha.tools.block import fio

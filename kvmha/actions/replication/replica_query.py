@@ -8,7 +8,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call, Named, OldNodeError
-from kvmha.policy.split_brain import SplitReplica
+from kvmha.policy.drbd.split_brain import SplitReplica
 from kvmha.resources.drbd.local_replica import LocalReplica
 
 QUERY_TIMEOUT_S = 20.0

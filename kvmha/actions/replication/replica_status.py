@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.replication import replica_query
 from kvmha.host import Host
-from kvmha.policy import replica as replicas
-from kvmha.policy import split_brain
+from kvmha.policy.drbd import replica as replicas
+from kvmha.policy.drbd import split_brain
 from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
 from kvmha.resources.drbd import dual_primary, local_replica, split_brain_mark, unfence_peer
 
 if TYPE_CHECKING:
-    from kvmha.policy.split_brain import DataRelation, SplitReplica
+    from kvmha.policy.drbd.split_brain import DataRelation, SplitReplica
 
 
 def describe_replica(host: Host, resource: str, *, asks_peers: bool, warn: Callable[[str], None]) -> dict[str, object]:

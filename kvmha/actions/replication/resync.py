@@ -6,10 +6,10 @@ import math
 from collections.abc import Callable
 
 from kvmha.host import Host
-from kvmha.policy import resync_progress
-from kvmha.policy.formats import format_duration
-from kvmha.policy.replica import CONNECTED, STANDALONE, Replica
-from kvmha.policy.resync_progress import ResyncProgress, ResyncSample
+from kvmha.policy.drbd import resync_progress
+from kvmha.policy.drbd.replica import CONNECTED, STANDALONE, Replica
+from kvmha.policy.drbd.resync_progress import ResyncProgress, ResyncSample
+from kvmha.policy.values.formats import format_duration
 from kvmha.record import Record
 from kvmha.resources.drbd.local_replica import not_up_error
 from kvmha.tools import drbd

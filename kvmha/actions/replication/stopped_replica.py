@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.replication import last_equal
 from kvmha.host import CommandError, Host
-from kvmha.policy import data_loss, peer_data
-from kvmha.policy.data_loss import DataLoss
-from kvmha.policy.replica import INCONSISTENT, OUTDATED, UNKNOWN, UP_TO_DATE, Peer, PeerVolume, Replica, Volume
+from kvmha.policy.drbd import data_loss, peer_data
+from kvmha.policy.drbd.data_loss import DataLoss
+from kvmha.policy.drbd.replica import INCONSISTENT, OUTDATED, UNKNOWN, UP_TO_DATE, Peer, PeerVolume, Replica, Volume
 from kvmha.resources.drbd import peer_data_store
 from kvmha.tools.drbd import configuration, generation
 from kvmha.tools.drbd.generation import Generation
 
 if TYPE_CHECKING:
-    from kvmha.policy.replica import DiskState
+    from kvmha.policy.drbd.replica import DiskState
 
 
 def predict_losses(host: Host, resource: str, dead: Collection[str], *, conf: str) -> tuple[DataLoss, ...]:

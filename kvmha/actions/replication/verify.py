@@ -16,13 +16,13 @@ from kvmha.actions.replication.resync import OnProgress
 from kvmha.actions.replication.storage_report import StorageCheck
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, CommandFailed, CommandMissing, Host
-from kvmha.policy import replica_comparison, resync_progress
-from kvmha.policy.formats import format_duration, format_kib
-from kvmha.policy.pools import PoolDisk
-from kvmha.policy.replica import CONNECTED, PRIMARY, Replica
-from kvmha.policy.replica_comparison import ReplicaComparison
-from kvmha.policy.resync_progress import ResyncSample
-from kvmha.policy.units import KIB
+from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.drbd import replica_comparison, resync_progress
+from kvmha.policy.drbd.replica import CONNECTED, PRIMARY, Replica
+from kvmha.policy.drbd.replica_comparison import ReplicaComparison
+from kvmha.policy.drbd.resync_progress import ResyncSample
+from kvmha.policy.values.formats import format_duration, format_kib
+from kvmha.policy.values.units import KIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.resources.drbd.local_replica import LocalReplica, local_replicas, not_up_error

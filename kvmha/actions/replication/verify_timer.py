@@ -12,7 +12,7 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes.lock import HeldError
-from kvmha.policy import replica_comparison
+from kvmha.policy.drbd import replica_comparison
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import comparisons, pool_disks

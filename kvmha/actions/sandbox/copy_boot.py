@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.sandbox.copy_network import ProofNetwork
 from kvmha.host import Host
-from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED, UNKNOWN
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.backups.backup_records import ANSWERS, BOOTED, FAILED, UNKNOWN
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools.libvirt import Libvirt, LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.statistics import DomainStatistics
@@ -16,7 +16,7 @@ from kvmha.tools.qemu import qemu_process
 
 if TYPE_CHECKING:
     from kvmha.actions.sandbox.copy_group import GuestCopy
-    from kvmha.policy.backup_records import ProofState
+    from kvmha.policy.backups.backup_records import ProofState
 
 STEADY_S = 20.0
 """Seconds between the first and the last write of a system that has started. A boot loader writes once, if at all, and

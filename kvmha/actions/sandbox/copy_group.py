@@ -21,13 +21,13 @@ from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, TPM_FOLDER
 from kvmha.host import CommandError, Host
 from kvmha.nodes import lock
-from kvmha.policy import start_checks
-from kvmha.policy.backup_records import ProofRecord
-from kvmha.policy.guest import PROOF_UUID, GuestIdentity
-from kvmha.policy.secret_names import hide_addresses
-from kvmha.policy.start_checks import MemoryNeed
-from kvmha.policy.stored_backups import Backup
-from kvmha.policy.units import MIB
+from kvmha.policy.backups.backup_records import ProofRecord
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.cluster.secret_names import hide_addresses
+from kvmha.policy.guests import start_checks
+from kvmha.policy.guests.guest import PROOF_UUID, GuestIdentity
+from kvmha.policy.guests.start_checks import MemoryNeed
+from kvmha.policy.values.units import MIB
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.store.files import CLUSTER_LOCKS, COPY_SOCKETS

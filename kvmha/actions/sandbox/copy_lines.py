@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.actions.sandbox.copy_group import GuestCopy
-from kvmha.policy.backup_records import ANSWERS, ProofRecord
+from kvmha.policy.backups.backup_records import ANSWERS, ProofRecord
 from kvmha.remedy import advise
 from kvmha.tools.domain import parse_tree
 

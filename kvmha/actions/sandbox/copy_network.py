@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Union
 
 from kvmha.host import CommandError, Host
-from kvmha.policy.network_links import Address
+from kvmha.policy.networks.network_links import Address
 from kvmha.tools.domain import proof_definition
 from kvmha.tools.network import dnsmasq, ip, netns, rtnetlink, service_probe
 from kvmha.tools.network.neighbour import ArpPort

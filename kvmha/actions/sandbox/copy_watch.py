@@ -13,9 +13,9 @@ from kvmha.cluster.state import cluster_source, node_facts
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy import backup_plan
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.store.files import MEMORY_CLAIMS
 from kvmha.tools.linux import capacity
 from kvmha.tools.nbd import nbdkit

@@ -6,7 +6,7 @@ from collections.abc import Collection
 
 from kvmha.cluster.state import unwritable_files
 from kvmha.host import Host
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection import REDUCED, WELL, ProtectionPoint, ProtectionStatus
 from kvmha.remedy import advise, join, with_condition
 from kvmha.tools.linux import unwritable_folders

@@ -12,8 +12,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from kvmha.cluster import check
 from kvmha.cluster.check.rule import ERROR, Finding, run_rules
 from kvmha.cluster.facts import Facts
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.formats import format_duration, format_first
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection import (
     BAD,
     NOT_PROTECTED,
@@ -24,6 +23,7 @@ from kvmha.policy.protection import (
     ProtectionStatus,
 )
 from kvmha.policy.protection.records import Level
+from kvmha.policy.values.formats import format_duration, format_first
 from kvmha.record import Record
 from kvmha.remedy import Advice, advise, join, remedies_of
 

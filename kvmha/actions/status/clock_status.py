@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from kvmha.host import Host
-from kvmha.policy.formats import format_duration
 from kvmha.policy.protection import REDUCED, ProtectionPoint
+from kvmha.policy.values.formats import format_duration
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker import node_clocks
 

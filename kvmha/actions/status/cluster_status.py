@@ -34,20 +34,13 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy import (
-    early_warnings,
-    libvirt_point,
-    migration_prediction,
-    node_losses,
-    protection,
-    recovery_verdict,
-    server_room_losses,
-    stopped_resources,
-)
-from kvmha.policy.claims import Claim
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.formats import format_count
-from kvmha.policy.pools import MAKING
+from kvmha.policy import migration_prediction, protection
+from kvmha.policy.cluster import stopped_resources
+from kvmha.policy.cluster.claims import Claim
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.disks.pools import MAKING
+from kvmha.policy.guests.run_state import LibvirtAnswers
+from kvmha.policy.hosts import early_warnings
 from kvmha.policy.protection import (
     BAD,
     NOT_ASKED,
@@ -57,10 +50,13 @@ from kvmha.policy.protection import (
     ProtectionPoint,
     ProtectionStatus,
     drbd_roles,
+    libvirt_point,
+    recovery_verdict,
 )
 from kvmha.policy.protection.guests import as_watched
 from kvmha.policy.protection.records import Level, NodeLoss
-from kvmha.policy.run_state import LibvirtAnswers
+from kvmha.policy.recovery import node_losses, server_room_losses
+from kvmha.policy.values.formats import format_count
 from kvmha.record import Record
 from kvmha.remedy import Advice, advise, remedies_of, with_condition
 from kvmha.store.attributes import HELD_ROLE
@@ -72,7 +68,7 @@ from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.qemu import qemu_process
 
 if TYPE_CHECKING:
-    from kvmha.policy.replica import HealthLevel
+    from kvmha.policy.drbd.replica import HealthLevel
 
 LIVE_CLUSTER = ClusterFiles()
 
@@ -237,7 +233,7 @@ def _with_site(host: Host, status: ProtectionStatus, source: Source) -> Protecti
         return status
     from kvmha.actions.status.second_site import with_site
     from kvmha.cluster.state.site_state import read_watch
-    from kvmha.policy.site_switch import Watch
+    from kvmha.policy.sites.site_switch import Watch
 
     # A saved cluster does not tell when the standby site has answered, and that is no fault.
     watch = read_watch(host) if source.status is not None else Watch(home="", standby=source.site.standby or "")

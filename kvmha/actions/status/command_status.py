@@ -7,11 +7,11 @@ from collections.abc import Sequence
 from kvmha.actions.command_frame import claims, unfinished
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import stopped_resources, unfinished_work
-from kvmha.policy.claims import Claim, describe
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster import stopped_resources, unfinished_work
+from kvmha.policy.cluster.claims import Claim, describe
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster.unfinished_work import ADD, GROW, MOVE, REMOVE, UnfinishedWork
 from kvmha.policy.protection import BAD, WELL, ProtectionPoint, ProtectionStatus
-from kvmha.policy.unfinished_work import ADD, GROW, MOVE, REMOVE, UnfinishedWork
 from kvmha.remedy import join, with_condition
 from kvmha.tools.pacemaker.cib import Document
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from kvmha.actions.pools import replica_doubts
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.pool_resources import list_resources
-from kvmha.policy import replica_comparison
-from kvmha.policy.formats import format_count, format_duration, format_kib
+from kvmha.policy.drbd import replica_comparison
+from kvmha.policy.drbd.replica_comparison import ReplicaComparison
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
-from kvmha.policy.replica_comparison import ReplicaComparison
+from kvmha.policy.values.formats import format_count, format_duration, format_kib
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Cib, comparisons, pool_disks
 

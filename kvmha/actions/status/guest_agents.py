@@ -13,11 +13,11 @@ from collections.abc import Iterator
 from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.cluster.state.node_domains import choose_uris
 from kvmha.host import CommandError, Host
-from kvmha.policy import guest_state
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests import guest_state
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.protection.records import format_first_three
-from kvmha.policy.run_state import LibvirtAnswers
 from kvmha.remedy import advise
 from kvmha.tools import libvirt
 from kvmha.tools.domain import has_connected_agent

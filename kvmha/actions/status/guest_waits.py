@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from typing import Literal
 
 from kvmha.host import CommandError, Host
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.guests.run_state import PAUSED, RUNNING, WAITING, LibvirtAnswers, RunState
+from kvmha.policy.guests.start_order import WAIT_LIMIT_S, start_waves
 from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.protection.records import StartWait
-from kvmha.policy.run_state import PAUSED, RUNNING, WAITING, LibvirtAnswers, RunState
-from kvmha.policy.start_order import WAIT_LIMIT_S, start_waves
 from kvmha.store.attributes import START_WAIT
 from kvmha.tools.pacemaker import attrd_updater
 

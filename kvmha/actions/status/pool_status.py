@@ -8,10 +8,10 @@ from kvmha.actions.pools import replica_bans, stored_samples
 from kvmha.cluster.description.fields import Pool
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy import pool_state
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.pool_state import PoolProblem, PoolSample
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.disks import pool_state
+from kvmha.policy.disks.pool_state import PoolProblem, PoolSample
+from kvmha.policy.disks.pools import PoolDisk
 from kvmha.policy.protection import REDUCED, UNKNOWN, ProtectionPoint, ProtectionStatus
 from kvmha.policy.protection.data_points import find_failed_disks
 from kvmha.remedy import advise

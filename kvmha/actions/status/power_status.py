@@ -10,10 +10,10 @@ from kvmha.cluster.state.cluster_source import Source
 from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy.formats import format_duration
+from kvmha.policy.maintenance.shutdown import UpsState
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL, ProtectionPoint
 from kvmha.policy.protection.records import Level
-from kvmha.policy.shutdown import UpsState
+from kvmha.policy.values.formats import format_duration
 from kvmha.remedy import advise
 from kvmha.store.attributes import SHUTTING_DOWN
 from kvmha.tools import nut

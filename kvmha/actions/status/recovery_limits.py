@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
-from kvmha import alert, dates
+from kvmha import alert
 from kvmha.alert import Alert
 from kvmha.cluster.downtime import outage_history
 from kvmha.cluster.state import cluster_source
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError, Host, dates
 from kvmha.nodes.calls import Nothing
-from kvmha.policy import recovery_objectives
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.formats import format_seconds
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection import ProtectionStatus
-from kvmha.policy.recovery_objectives import LastVerdict, MeasuredRecovery, RecoveryObjective
+from kvmha.policy.recovery import recovery_objectives
+from kvmha.policy.recovery.recovery_objectives import LastVerdict, MeasuredRecovery, RecoveryObjective
+from kvmha.policy.values.formats import format_seconds
 from kvmha.store.decoding import from_plain
 from kvmha.store.files import PREDICTIONS
 

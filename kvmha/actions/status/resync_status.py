@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from kvmha.host import Host
-from kvmha.policy import resync_progress
-from kvmha.policy.formats import format_bytes, format_count, format_duration
+from kvmha.policy.drbd import resync_progress
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.protection.records import format_first_three
+from kvmha.policy.values.formats import format_bytes, format_count, format_duration
 from kvmha.store.attributes import STALLED_RESYNCS
 from kvmha.tools.drbd import resyncs
 from kvmha.tools.pacemaker import node_attributes

@@ -10,11 +10,11 @@ from kvmha.cluster.state import cluster_source, site_state
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.policy import site_status
 from kvmha.policy.protection import UNKNOWN, ProtectionPoint, ProtectionStatus
-from kvmha.policy.site import SiteSettings
-from kvmha.policy.site_status import SiteStatus
-from kvmha.policy.site_switch import Watch
+from kvmha.policy.sites import site_status
+from kvmha.policy.sites.site import SiteSettings
+from kvmha.policy.sites.site_status import SiteStatus
+from kvmha.policy.sites.site_switch import Watch
 from kvmha.store.blocks import ABSENCES
 from kvmha.store.files import SITE_YAML
 from kvmha.tools.pacemaker import absences, cib

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from kvmha.cluster.state.node_report import NodeReport
 from kvmha.host import CommandError, Host
-from kvmha.policy import survivor
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.fencing import survivor
 from kvmha.policy.protection import WELL, ProtectionStatus
 from kvmha.policy.protection.node_points import judge_split
 from kvmha.tools.systemd import systemctl

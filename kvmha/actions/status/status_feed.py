@@ -14,8 +14,9 @@ from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy import backup_plan, node_room
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.hosts import node_room
 from kvmha.policy.protection import ProtectionStatus
 from kvmha.record import plain
 from kvmha.tools.pacemaker import cib

@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 
-from kvmha import dates
 from kvmha.actions.status import second_site
 from kvmha.actions.status.cluster_status import LIVE_CLUSTER, gather_status
 from kvmha.cluster.downtime import drill_store, outage_history
@@ -17,15 +16,17 @@ from kvmha.cluster.html import report_file
 from kvmha.cluster.html.rendering import render
 from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.errors import UserError
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError, Host, dates
 from kvmha.nodes import own_name
-from kvmha.policy import fencing_proof, recovery_objectives, site_status
-from kvmha.policy.cluster_snapshot import ADDRESS, GUEST, ClusterSnapshot, Node
-from kvmha.policy.formats import format_age, format_seconds
+from kvmha.policy.cluster.cluster_snapshot import ADDRESS, GUEST, ClusterSnapshot, Node
+from kvmha.policy.fencing import fencing_proof
+from kvmha.policy.guests.run_state import RUNNING
 from kvmha.policy.protection import BAD, ProtectionStatus
-from kvmha.policy.recovery_objectives import MeasuredRecovery, RecoveryObjective
-from kvmha.policy.run_state import RUNNING
-from kvmha.policy.site_status import SiteStatus
+from kvmha.policy.recovery import recovery_objectives
+from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery, RecoveryObjective
+from kvmha.policy.sites import site_status
+from kvmha.policy.sites.site_status import SiteStatus
+from kvmha.policy.values.formats import format_age, format_seconds
 from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.store.files import SITE_YAML

@@ -27,7 +27,7 @@ def minutes(text: str) -> float:
 def _parse_time(text: str, bare_unit_s: int) -> int:
     import argparse
 
-    from kvmha.policy.units import parse_duration
+    from kvmha.policy.values.units import parse_duration
 
     try:
         return parse_duration(text) if text[-1:].isalpha() else int(text) * bare_unit_s

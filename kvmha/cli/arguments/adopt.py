@@ -30,6 +30,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.adopt import handler
+    from kvmha.cli.configuration.adopt import handler
 
     return handler(args, host)

@@ -253,60 +253,60 @@ def _add_choice(parser: argparse.ArgumentParser) -> None:
 
 
 def _print_status(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.backup import print_status
+    from kvmha.cli.backups.backup import print_status
 
     return print_status(args, host)
 
 
 def _print_backups(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.backup import print_backups
+    from kvmha.cli.backups.backup import print_backups
 
     return print_backups(args, host)
 
 
 def _print_description(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.backup_recovery import print_description
+    from kvmha.cli.backups.backup_recovery import print_description
 
     return print_description(args, host)
 
 
 def _run_backups(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.backup_run import run_backups
+    from kvmha.cli.backups.backup_run import run_backups
 
     return run_backups(args, host)
 
 
 def _prove(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.backup_prove import prove
+    from kvmha.cli.backups.backup_prove import prove
 
     return prove(args, host)
 
 
 def _restore_guest(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.backup_restore import restore_guest
+    from kvmha.cli.backups.backup_restore import restore_guest
 
     return restore_guest(args, host)
 
 
 def _get_files(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.backup_files import get_files
+    from kvmha.cli.backups.backup_files import get_files
 
     return get_files(args, host)
 
 
 def _verify(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.backup_maintenance import verify
+    from kvmha.cli.backups.backup_maintenance import verify
 
     return verify(args, host)
 
 
 def _prune(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.backup_maintenance import prune
+    from kvmha.cli.backups.backup_maintenance import prune
 
     return prune(args, host)
 
 
 def _remove(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.backup_maintenance import remove
+    from kvmha.cli.backups.backup_maintenance import remove
 
     return remove(args, host)

@@ -26,6 +26,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.balance import handler
+    from kvmha.cli.maintenance.balance import handler
 
     return handler(args, host)

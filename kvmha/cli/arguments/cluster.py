@@ -331,66 +331,66 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _render_files(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.cluster import render_files
+    from kvmha.cli.configuration.cluster import render_files
 
     return render_files(args, host)
 
 
 def _show_description(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.cluster import show_description
+    from kvmha.cli.configuration.cluster import show_description
 
     return show_description(args, host)
 
 
 def _set_up(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.cluster_setup import set_up
+    from kvmha.cli.configuration.cluster_setup import set_up
 
     return set_up(args, host)
 
 
 def _describe(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.cluster_describe import describe
+    from kvmha.cli.configuration.cluster_describe import describe
 
     return describe(args, host)
 
 
 def _check_cluster(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.cluster_check import check_cluster
+    from kvmha.cli.configuration.cluster_check import check_cluster
 
     return check_cluster(args, host)
 
 
 def _print_facts(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.cluster_check import print_facts
+    from kvmha.cli.configuration.cluster_check import print_facts
 
     return print_facts(args, host)
 
 
 def _run_watch(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.cluster_watch import handler
+    from kvmha.cli.configuration.cluster_watch import handler
 
     return handler(args, host)
 
 
 def _print_differences(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.cluster_apply import print_differences
+    from kvmha.cli.configuration.cluster_apply import print_differences
 
     return print_differences(args, host)
 
 
 def _apply_description(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.cluster_apply import apply_description
+    from kvmha.cli.configuration.cluster_apply import apply_description
 
     return apply_description(args, host)
 
 
 def _shut_down(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.cluster_shutdown import shut_down
+    from kvmha.cli.maintenance.cluster_shutdown import shut_down
 
     return shut_down(args, host)
 
 
 def _run_start(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.cluster_start import run
+    from kvmha.cli.maintenance.cluster_start import run
 
     return run(args, host)

@@ -33,6 +33,6 @@ def add(subparsers: Any) -> None:
 
 
 def _show(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.decisions import show
+    from kvmha.cli.monitoring.decisions import show
 
     return show(args, host)

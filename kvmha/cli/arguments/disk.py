@@ -88,12 +88,12 @@ def _add_verb(verbs: Any, name: str, summary: str, description: str, *, has_disk
 
 
 def _print_disks(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.disk import print_disks
+    from kvmha.cli.disks.disk import print_disks
 
     return print_disks(args, host)
 
 
 def _change_disk(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.disk import change_disk
+    from kvmha.cli.disks.disk import change_disk
 
     return change_disk(args, host)

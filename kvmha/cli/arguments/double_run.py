@@ -24,6 +24,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.double_run import run
+    from kvmha.cli.failover.double_run import run
 
     return run(args, host)

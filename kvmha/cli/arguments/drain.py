@@ -31,6 +31,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.drain import handler
+    from kvmha.cli.maintenance.drain import handler
 
     return handler(args, host)

@@ -32,6 +32,6 @@ def add(subparsers: Any) -> None:
 
 
 def _export_guest(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.export import export_guest
+    from kvmha.cli.guests.export import export_guest
 
     return export_guest(args, host)

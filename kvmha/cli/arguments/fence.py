@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from kvmha.cli.arguments import add_change_options, add_override_gate
-from kvmha.policy import fencing_proof
-from kvmha.policy.units import DAY_S
+from kvmha.policy.fencing import fencing_proof
+from kvmha.policy.values.units import DAY_S
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -77,12 +77,12 @@ def _add_power_cycle(parser: argparse.ArgumentParser) -> None:
 
 
 def _run_fence(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.fence import handler
+    from kvmha.cli.failover.fence import handler
 
     return handler(args, host)
 
 
 def _switch_on(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.fence import switch_on
+    from kvmha.cli.failover.fence import switch_on
 
     return switch_on(args, host)

@@ -266,48 +266,48 @@ def _add_changes(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
 
 
 def _list_guests(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest import list_guests
+    from kvmha.cli.guests.guest import list_guests
 
     return list_guests(args, host)
 
 
 def _show_guest(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest import show_guest
+    from kvmha.cli.guests.guest import show_guest
 
     return show_guest(args, host)
 
 
 def _run_verb(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest_change import run_verb
+    from kvmha.cli.guests.guest_change import run_verb
 
     return run_verb(args, host)
 
 
 def _run_pause(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest_pause import run
+    from kvmha.cli.guests.guest_pause import run
 
     return run(args, host)
 
 
 def _run_console(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest_console import run
+    from kvmha.cli.guests.guest_console import run
 
     return run(args, host)
 
 
 def _run_load(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest_load import run
+    from kvmha.cli.guests.guest_load import run
 
     return run(args, host)
 
 
 def _run_try(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest_try import run
+    from kvmha.cli.guests.guest_try import run
 
     return run(args, host)
 
 
 def _print_log(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest import print_log
+    from kvmha.cli.guests.guest import print_log
 
     return print_log(args, host)

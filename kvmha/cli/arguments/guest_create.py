@@ -100,12 +100,12 @@ def _add_options(parser: argparse.ArgumentParser, verb: str, *, timeout_min: int
 
 
 def _run_guest_import(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest_import import run
+    from kvmha.cli.guests.guest_import import run
 
     return run(args, host)
 
 
 def _run_verb(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest_create import run_verb
+    from kvmha.cli.guests.guest_create import run_verb
 
     return run_verb(args, host)

@@ -93,24 +93,24 @@ def _add_nic(verbs: Any) -> tuple[argparse.ArgumentParser, tuple[argparse.Argume
 
 
 def _change_medium(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest_devices import change_medium
+    from kvmha.cli.guests.guest_devices import change_medium
 
     return change_medium(args, host)
 
 
 def _list_bridges(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest_devices import list_bridges
+    from kvmha.cli.guests.guest_devices import list_bridges
 
     return list_bridges(args, host)
 
 
 def _list_interfaces(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest_devices import list_interfaces
+    from kvmha.cli.guests.guest_devices import list_interfaces
 
     return list_interfaces(args, host)
 
 
 def _change_interface(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.guest_devices import change_interface
+    from kvmha.cli.guests.guest_devices import change_interface
 
     return change_interface(args, host)

@@ -48,6 +48,6 @@ def add(subparsers: Any) -> None:
 
 
 def _check_host(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.host_check import check_host
+    from kvmha.cli.configuration.host_check import check_host
 
     return check_host(args, host)

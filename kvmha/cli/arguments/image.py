@@ -56,18 +56,18 @@ def add(subparsers: Any) -> None:
 
 
 def _add(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.image import add
+    from kvmha.cli.disks.image import add
 
     return add(args, host)
 
 
 def _print_images(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.image import print_images
+    from kvmha.cli.disks.image import print_images
 
     return print_images(args, host)
 
 
 def _remove(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.image import remove
+    from kvmha.cli.disks.image import remove
 
     return remove(args, host)

@@ -39,6 +39,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.incidents import run
+    from kvmha.cli.monitoring.incidents import run
 
     return run(args, host)

@@ -33,6 +33,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.log import run
+    from kvmha.cli.monitoring.log import run
 
     return run(args, host)

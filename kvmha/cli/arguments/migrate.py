@@ -48,6 +48,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.migrate import handler
+    from kvmha.cli.maintenance.migrate import handler
 
     return handler(args, host)

@@ -38,6 +38,6 @@ def add(subparsers: Any) -> None:
 
 
 def _join_node(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.cluster_setup import join_node
+    from kvmha.cli.configuration.cluster_setup import join_node
 
     return join_node(args, host)

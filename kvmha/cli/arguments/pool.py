@@ -68,18 +68,18 @@ def add(subparsers: Any) -> None:
 
 
 def _print_pools(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.pool import print_pools
+    from kvmha.cli.disks.pool import print_pools
 
     return print_pools(args, host)
 
 
 def _prune(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.pool import prune
+    from kvmha.cli.disks.pool import prune
 
     return prune(args, host)
 
 
 def _repair(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.pool import repair
+    from kvmha.cli.disks.pool import repair
 
     return repair(args, host)

@@ -34,6 +34,6 @@ def add_target(parser: argparse.ArgumentParser, text: str) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.preflight import handler
+    from kvmha.cli.maintenance.preflight import handler
 
     return handler(args, host)

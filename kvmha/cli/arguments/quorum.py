@@ -40,6 +40,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.quorum import run
+    from kvmha.cli.failover.quorum import run
 
     return run(args, host)

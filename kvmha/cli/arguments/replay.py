@@ -23,6 +23,6 @@ def add(subparsers: Any) -> None:
 
 
 def _show(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.replay import show
+    from kvmha.cli.monitoring.replay import show
 
     return show(args, host)

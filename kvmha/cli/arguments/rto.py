@@ -34,6 +34,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.rto import run
+    from kvmha.cli.failover.rto import run
 
     return run(args, host)

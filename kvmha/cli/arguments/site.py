@@ -181,48 +181,48 @@ def _add_watch(verbs: Any) -> None:
 
 
 def _run_status(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.site_status import run
+    from kvmha.cli.sites.site_status import run
 
     return run(args, host)
 
 
 def _pull_guests(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.site_pull import pull_guests
+    from kvmha.cli.sites.site_pull import pull_guests
 
     return pull_guests(args, host)
 
 
 def _forget_guest(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.site_forget import forget_guest
+    from kvmha.cli.sites.site_forget import forget_guest
 
     return forget_guest(args, host)
 
 
 def _run_rehearse(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.site_rehearse import run
+    from kvmha.cli.sites.site_rehearse import run
 
     return run(args, host)
 
 
 def _switch_guests(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.site_switch import switch_guests
+    from kvmha.cli.sites.site_switch import switch_guests
 
     return switch_guests(args, host)
 
 
 def _return_guests(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.site_switch import return_guests
+    from kvmha.cli.sites.site_switch import return_guests
 
     return return_guests(args, host)
 
 
 def _watch_standby(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.site_switch import watch_standby
+    from kvmha.cli.sites.site_switch import watch_standby
 
     return watch_standby(args, host)
 
 
 def _answer_other(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.site_switch import answer_other
+    from kvmha.cli.sites.site_switch import answer_other
 
     return answer_other(args, host)

@@ -81,24 +81,24 @@ def add(subparsers: Any) -> None:
 
 
 def _create(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.snapshot import create
+    from kvmha.cli.backups.snapshot import create
 
     return create(args, host)
 
 
 def _print_snapshots(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.snapshot import print_snapshots
+    from kvmha.cli.backups.snapshot import print_snapshots
 
     return print_snapshots(args, host)
 
 
 def _restore(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.snapshot import restore
+    from kvmha.cli.backups.snapshot import restore
 
     return restore(args, host)
 
 
 def _remove(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.snapshot import remove
+    from kvmha.cli.backups.snapshot import remove
 
     return remove(args, host)

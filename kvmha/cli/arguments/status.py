@@ -37,6 +37,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.status import run
+    from kvmha.cli.monitoring.status import run
 
     return run(args, host)

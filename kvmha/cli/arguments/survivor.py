@@ -34,6 +34,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.survivor import run
+    from kvmha.cli.failover.survivor import run
 
     return run(args, host)

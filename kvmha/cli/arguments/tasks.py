@@ -28,6 +28,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.tasks import run
+    from kvmha.cli.monitoring.tasks import run
 
     return run(args, host)

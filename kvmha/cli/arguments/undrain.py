@@ -25,6 +25,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.undrain import handler
+    from kvmha.cli.maintenance.undrain import handler
 
     return handler(args, host)

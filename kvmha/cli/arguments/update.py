@@ -76,18 +76,18 @@ def _add_run(verbs: Any) -> None:
 
 
 def _print_plan(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.update import print_plan
+    from kvmha.cli.maintenance.update import print_plan
 
     return print_plan(args, host)
 
 
 def _print_status(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.update import print_status
+    from kvmha.cli.maintenance.update import print_status
 
     return print_status(args, host)
 
 
 def _run_update(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.update_run import run_update
+    from kvmha.cli.maintenance.update_run import run_update
 
     return run_update(args, host)

@@ -33,6 +33,6 @@ def add(subparsers: Any) -> None:
 
 
 def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.whatif import run
+    from kvmha.cli.failover.whatif import run
 
     return run(args, host)

@@ -8,8 +8,8 @@ from kvmha.actions.replication import heal
 from kvmha.cli.drbd.terminal import ProgressLine, confirm_resource, warn
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.host import Host
-from kvmha.policy import split_brain
-from kvmha.policy.split_brain import SplitReplica
+from kvmha.policy.drbd import split_brain
+from kvmha.policy.drbd.split_brain import SplitReplica
 
 RELATION_TEXTS = {
     split_brain.SAME: "the same data; nothing to discard",

@@ -9,7 +9,7 @@ from kvmha.actions.replication.promote import PromotionCheck
 from kvmha.cli.drbd.terminal import confirm_resource
 from kvmha.cli.output import start_report
 from kvmha.host import Host
-from kvmha.policy.formats import format_kib
+from kvmha.policy.values.formats import format_kib
 
 
 def run(args: argparse.Namespace, host: Host) -> int:

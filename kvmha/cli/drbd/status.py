@@ -8,7 +8,7 @@ import json
 from kvmha.actions.replication.replica_status import describe_replica
 from kvmha.cli.drbd.terminal import warn
 from kvmha.host import Host
-from kvmha.policy import replica as replicas
+from kvmha.policy.drbd import replica as replicas
 from kvmha.resources.drbd import local_replica
 
 

@@ -9,7 +9,7 @@ import math
 from kvmha.actions.replication import resync
 from kvmha.cli.drbd.terminal import ProgressLine
 from kvmha.host import Host
-from kvmha.policy.resync_progress import ResyncProgress
+from kvmha.policy.drbd.resync_progress import ResyncProgress
 from kvmha.record import plain
 
 

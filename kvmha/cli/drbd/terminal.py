@@ -7,8 +7,8 @@ import contextlib
 import sys
 
 from kvmha.cli.messages import check_confirmation, confirm
-from kvmha.policy.formats import format_duration, format_kib
-from kvmha.policy.resync_progress import ResyncProgress
+from kvmha.policy.drbd.resync_progress import ResyncProgress
+from kvmha.policy.values.formats import format_duration, format_kib
 
 
 def warn(message: str) -> None:

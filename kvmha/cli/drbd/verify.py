@@ -11,7 +11,7 @@ from kvmha.cli.drbd.terminal import ProgressLine
 from kvmha.cli.storage_report import print_checks
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy.formats import format_kib
+from kvmha.policy.values.formats import format_kib
 
 
 def run(args: argparse.Namespace, host: Host) -> int:

@@ -15,7 +15,7 @@ from kvmha.errors import UserError
 from kvmha.features.drill import catalogue, drill_statistics, report_page
 from kvmha.features.drill.drill_statistics import Statistics
 from kvmha.host import Host
-from kvmha.policy.failover_timeline import MIN_OUTAGE_S
+from kvmha.policy.recovery.failover_timeline import MIN_OUTAGE_S
 from kvmha.record import plain
 from kvmha.remedy import advise
 

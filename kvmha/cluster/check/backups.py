@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.rule import NODES, WARNING, Problem, Rule, nodes_with
 from kvmha.cluster.facts import Facts
-from kvmha.policy.node_facts import SecretFile
+from kvmha.policy.hosts.node_facts import SecretFile
 from kvmha.remedy import advise_step
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
-from kvmha.policy.formats import format_list
+from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.disk_elements import LOSES_WRITES
 

@@ -10,8 +10,8 @@ from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, 
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.facts.ties import PROMOTE
-from kvmha.policy.formats import format_list
-from kvmha.policy.peer_data import is_same_node
+from kvmha.policy.drbd.peer_data import is_same_node
+from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.drbd.drbd_conf import DrbdResource

@@ -20,7 +20,7 @@ from kvmha.cluster.facts.guest_stacks import GuestStacks
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.facts.ties import PROMOTE
 from kvmha.policy import timing
-from kvmha.policy.formats import format_exact_seconds
+from kvmha.policy.values.formats import format_exact_seconds
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.drbd.drbd_conf import DrbdResource
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT, GUEST_AGENT

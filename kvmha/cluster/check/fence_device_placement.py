@@ -10,9 +10,9 @@ from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, R
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import Outlet, list_levels, list_outlets
 from kvmha.cluster.facts.records import FenceDevice
-from kvmha.policy.fencing_levels import MAINS_LOST, SWITCHES, UNKNOWN, kind_of, predict_course
-from kvmha.policy.formats import format_list
-from kvmha.policy.network_links import normalize_address
+from kvmha.policy.fencing.fencing_levels import MAINS_LOST, SWITCHES, UNKNOWN, kind_of, predict_course
+from kvmha.policy.networks.network_links import normalize_address
+from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise, advise_step
 
 if TYPE_CHECKING:

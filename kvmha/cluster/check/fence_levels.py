@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import Outlet, get_configured, list_levels, list_outlets
-from kvmha.policy.fencing_levels import ISOLATES, MAINS, WATCHDOG, Level, dependency_of, is_target
-from kvmha.policy.formats import format_count
-from kvmha.policy.power_agents import STRIP_AGENTS
+from kvmha.policy.fencing.fencing_levels import ISOLATES, MAINS, WATCHDOG, Level, dependency_of, is_target
+from kvmha.policy.fencing.power_agents import STRIP_AGENTS
+from kvmha.policy.values.formats import format_count
 from kvmha.remedy import advise
 
 if TYPE_CHECKING:

@@ -11,9 +11,9 @@ from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import get_configured, list_levels
 from kvmha.cluster.facts.records import FenceDevice
-from kvmha.policy.cluster_snapshot import parse_score
-from kvmha.policy.fencing_levels import predict_course
-from kvmha.policy.formats import format_count, format_exact_seconds
+from kvmha.policy.cluster.cluster_snapshot import parse_score
+from kvmha.policy.fencing.fencing_levels import predict_course
+from kvmha.policy.values.formats import format_count, format_exact_seconds
 
 if TYPE_CHECKING:
     from kvmha.cluster.check.rule import RuleResult

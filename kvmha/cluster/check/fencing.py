@@ -11,10 +11,10 @@ from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.fence_times import fence_action, fence_timeout, find_needed_time
 from kvmha.cluster.facts.records import FenceDevice
-from kvmha.policy import fencing_levels
-from kvmha.policy.cluster_snapshot import parse_score
-from kvmha.policy.formats import format_exact_seconds, format_list
-from kvmha.policy.power_agents import CHASSIS_AGENTS, CONTROLLER_AGENTS, POWER_ON_ALERT, POWER_ON_NODES
+from kvmha.policy.cluster.cluster_snapshot import parse_score
+from kvmha.policy.fencing import fencing_levels
+from kvmha.policy.fencing.power_agents import CHASSIS_AGENTS, CONTROLLER_AGENTS, POWER_ON_ALERT, POWER_ON_NODES
+from kvmha.policy.values.formats import format_exact_seconds, format_list
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib.properties import is_fencing_concurrent, version_of
 

@@ -10,8 +10,8 @@ from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import ADDRESS_AGENTS
 from kvmha.cluster.facts.ties import ACTION_OF_ROLE, START, split_colocation
-from kvmha.policy.cluster_snapshot import INFINITY, parse_score
-from kvmha.policy.network_links import normalize_address
+from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
+from kvmha.policy.networks.network_links import normalize_address
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Cib, Colocation, Resource, is_true, parse_interval_ms
 

@@ -23,10 +23,10 @@ from kvmha.cluster.check.rule import (
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.guest_stacks import GuestStacks
 from kvmha.cluster.facts.records import KEPT, GuestFacts
-from kvmha.policy import guest_claims
-from kvmha.policy.cluster_snapshot import parse_score
-from kvmha.policy.disk_places import OTHER_DISK
-from kvmha.policy.formats import format_list
+from kvmha.policy.cluster.cluster_snapshot import parse_score
+from kvmha.policy.disks.disk_places import OTHER_DISK
+from kvmha.policy.guests import guest_claims
+from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true
 

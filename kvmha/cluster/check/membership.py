@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.check.remedies import APPLY, set_totem
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, nodes_with, required_ring
 from kvmha.cluster.facts import Facts
-from kvmha.policy.peer_data import is_same_node
+from kvmha.policy.drbd.peer_data import is_same_node
 from kvmha.policy.timing import HOLD_MS
 from kvmha.remedy import SHELL, advise_step
 

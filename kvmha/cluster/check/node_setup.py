@@ -9,7 +9,7 @@ from kvmha.cluster.check.remedies import SETUP
 from kvmha.cluster.check.rule import ERROR, NODES, NOTE, WARNING, Problem, Rule, nodes_with
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import DRBD_AGENTS
-from kvmha.policy.formats import format_list
+from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.packages.package_names import APT, REINSTALL
 

@@ -9,8 +9,7 @@ from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, Unknown
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import ADDRESS_AGENTS
 from kvmha.cluster.facts.servers import list_configured_servers
-from kvmha.policy.network_links import normalize_address
-from kvmha.policy.node_facts import (
+from kvmha.policy.hosts.node_facts import (
     COROSYNC,
     FENCE_DEVICE,
     NAME_SERVER,
@@ -20,6 +19,7 @@ from kvmha.policy.node_facts import (
     UPS_SERVER,
     Server,
 )
+from kvmha.policy.networks.network_links import normalize_address
 
 if TYPE_CHECKING:
     from kvmha.cluster.check.rule import RuleResult

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.rule import CIB, WARNING, Problem, Rule, Unknown
 from kvmha.cluster.facts import Facts
-from kvmha.policy.shutdown import NODES_S, NOTICE_S, format_waves, predict_seconds, stop_waves
+from kvmha.policy.maintenance.shutdown import NODES_S, NOTICE_S, format_waves, predict_seconds, stop_waves
 from kvmha.tools.pacemaker.cib import guest_order, target_role
 
 if TYPE_CHECKING:

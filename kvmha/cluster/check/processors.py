@@ -10,7 +10,7 @@ from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, find_unknown_nodes
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
-from kvmha.policy.cluster_processor import (
+from kvmha.policy.hosts.cluster_processor import (
     choose_cpu,
     describe_cpu,
     describe_harm,
@@ -18,8 +18,8 @@ from kvmha.policy.cluster_processor import (
     find_differences,
     find_start_obstacles,
 )
-from kvmha.policy.node_facts import GuestDefinition
-from kvmha.policy.processors import CUSTOM, EMULATED, HOST_MODEL, KVM, Cpu, NodeProcessor
+from kvmha.policy.hosts.node_facts import GuestDefinition
+from kvmha.policy.hosts.processors import CUSTOM, EMULATED, HOST_MODEL, KVM, Cpu, NodeProcessor
 from kvmha.remedy import advise
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from kvmha.cluster.check.remedies import APPLY, set_meta, set_property
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, nodes_with
 from kvmha.cluster.facts import Facts
 from kvmha.policy import timing
-from kvmha.policy.cluster_snapshot import INFINITY, parse_score
-from kvmha.policy.formats import format_exact_seconds
+from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
+from kvmha.policy.values.formats import format_exact_seconds
 from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true, parse_interval_ms
 

@@ -10,7 +10,7 @@ from kvmha.cluster.check.remedies import set_property
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule
 from kvmha.cluster.check.time_values import PROPERTIES as TIMES
 from kvmha.cluster.facts import Facts
-from kvmha.policy.formats import format_list
+from kvmha.policy.values.formats import format_list
 from kvmha.tools.pacemaker.cib import is_true
 
 if TYPE_CHECKING:

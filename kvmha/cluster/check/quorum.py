@@ -9,8 +9,8 @@ from kvmha.cluster.check.remedies import ONLY_NEW, set_property
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, nodes_with, required_ring
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.ring import Quorum
-from kvmha.policy.formats import format_count
 from kvmha.policy.quorum.votes import keeps_tie_breaker
+from kvmha.policy.values.formats import format_count
 from kvmha.remedy import advise, advise_step
 
 if TYPE_CHECKING:

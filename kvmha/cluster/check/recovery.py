@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.check.rule import CIB, RING, WARNING, Problem, Rule
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
-from kvmha.policy import fencing_levels, timing
-from kvmha.policy.cluster_snapshot import NodeFenceDevice
-from kvmha.policy.power_agents import SBD_AGENTS
+from kvmha.policy import timing
+from kvmha.policy.cluster.cluster_snapshot import NodeFenceDevice
+from kvmha.policy.fencing import fencing_levels
+from kvmha.policy.fencing.power_agents import SBD_AGENTS
 from kvmha.policy.timing import TimeRange
 
 if TYPE_CHECKING:

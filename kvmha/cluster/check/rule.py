@@ -12,8 +12,8 @@ from typing import Final, Union
 
 from kvmha.cluster.facts.records import DESCRIPTION, Facts
 from kvmha.cluster.facts.ring import Ring
-from kvmha.policy.failover import Severity
-from kvmha.policy.node_facts import NodeFacts
+from kvmha.policy.hosts.node_facts import NodeFacts
+from kvmha.policy.recovery.failover import Severity
 from kvmha.policy.timing import Recovery
 from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.remedy import Remedy, advise, remedies_of

@@ -9,8 +9,9 @@ from kvmha.cluster.check.guests import AREA
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, Problem, Rule, nodes_with
 from kvmha.cluster.facts import Facts, written_disks
 from kvmha.cluster.facts.records import GuestFacts
-from kvmha.policy import cut_networks, disk_places
-from kvmha.policy.formats import format_list
+from kvmha.policy.disks import disk_places
+from kvmha.policy.networks import cut_networks
+from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise, advise_step
 
 if TYPE_CHECKING:

@@ -12,9 +12,9 @@ from kvmha.cluster.facts.fence_times import fence_timeout
 from kvmha.cluster.facts.from_files import sbd_facts
 from kvmha.cluster.facts.records import Sbd
 from kvmha.policy import timing
-from kvmha.policy.fencing_levels import WATCHDOG
-from kvmha.policy.formats import format_exact_seconds
-from kvmha.policy.power_agents import SBD_AGENTS
+from kvmha.policy.fencing.fencing_levels import WATCHDOG
+from kvmha.policy.fencing.power_agents import SBD_AGENTS
+from kvmha.policy.values.formats import format_exact_seconds
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.fencing.sbd import node_name
 from kvmha.tools.pacemaker.cib.properties import version_of

@@ -13,10 +13,10 @@ from kvmha.cluster.check.rule import CIB, NODES, NOTE, RING, WARNING, Problem, R
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.quorum_settings import quorum_settings
-from kvmha.policy import server_rooms
-from kvmha.policy.fencing_levels import ROOM_LOST, predict_course
-from kvmha.policy.network_links import normalize_address
+from kvmha.policy.fencing.fencing_levels import ROOM_LOST, predict_course
+from kvmha.policy.networks.network_links import normalize_address
 from kvmha.policy.quorum import PartVerdict
+from kvmha.policy.recovery import server_rooms
 from kvmha.remedy import advise_step
 from kvmha.tools.drbd.drbd_conf import DrbdResource
 

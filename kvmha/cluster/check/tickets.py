@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, Unknown
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
-from kvmha.policy.fencing_levels import without_reserve, worst_case_s
-from kvmha.policy.formats import format_exact_seconds, format_list
+from kvmha.policy.fencing.fencing_levels import without_reserve, worst_case_s
 from kvmha.policy.timing.recovery import DECIDE_MOST_S
+from kvmha.policy.values.formats import format_exact_seconds, format_list
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.booth_conf import BoothTicket
 from kvmha.tools.pacemaker.cib import Ticket

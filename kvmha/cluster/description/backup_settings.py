@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from kvmha.policy import backup_plan, units
-from kvmha.policy.backup_plan import BackupSettings, GuestBackupSettings
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.backups.backup_plan import BackupSettings, GuestBackupSettings
+from kvmha.policy.values import units
 from kvmha.record import plain
 
 if TYPE_CHECKING:

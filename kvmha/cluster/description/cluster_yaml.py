@@ -22,7 +22,7 @@ from kvmha.cluster.description.validation import TEMPLATE_BY_SIZE
 from kvmha.cluster.description.yaml_reader import MOST_VALUES, Mistake, Reader, TooManyValues, build_record
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.disks.pools import PoolDisk
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.pacemaker.cib import escaping, pool_disks

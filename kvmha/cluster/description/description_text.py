@@ -12,7 +12,7 @@ import yaml
 from kvmha.cluster.description import yaml_editor
 from kvmha.cluster.description.fields import CLUSTER
 from kvmha.cluster.description.yaml_reader import Reader
-from kvmha.policy.secret_names import HIDDEN, has_secret_address, hide_addresses, hide_logins, is_secret
+from kvmha.policy.cluster.secret_names import HIDDEN, has_secret_address, hide_addresses, hide_logins, is_secret
 
 COMMENTED_WORD = re.compile(r"\w+://(?=\S*@)|([\w-]+)[\"']?[ \t]*([:=]?)[ \t]*")
 """The beginning of a URL with a login, or a word that may name a secret."""

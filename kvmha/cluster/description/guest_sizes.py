@@ -11,7 +11,7 @@ from typing import Any
 
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, CommandFailed, CommandTimeout, Host
-from kvmha.policy import migration_devices
+from kvmha.policy.migration import migration_devices
 from kvmha.tools.domain import devices, parse_identity, parse_tree
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.domain.memory import parse_memory, parse_vcpus

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.description import parsers
-from kvmha.policy.peer_data import is_same_node
-from kvmha.policy.pools import list_ports
-from kvmha.policy.shutdown import split_ups
+from kvmha.policy.disks.pools import list_ports
+from kvmha.policy.drbd.peer_data import is_same_node
+from kvmha.policy.maintenance.shutdown import split_ups
 
 # The fields need lxml, and a package's pages are written by a Python without libraries.
 if TYPE_CHECKING:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy import server_rooms
+from kvmha.policy.recovery import server_rooms
 
 if TYPE_CHECKING:
     from kvmha.cluster.description.fields import ClusterDescription, Node

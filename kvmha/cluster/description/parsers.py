@@ -6,7 +6,9 @@ import ipaddress
 import re
 from collections.abc import Callable
 
-from kvmha.policy import backup_plan, normalize, time_window, units
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.guests import normalize
+from kvmha.policy.values import time_window, units
 from kvmha.tools.network import service_probe
 
 

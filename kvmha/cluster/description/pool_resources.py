@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from kvmha.cluster.description.fields import ClusterDescription, DrbdResource
-from kvmha.policy.pools import MADE, READY, PoolDisk
+from kvmha.policy.disks.pools import MADE, READY, PoolDisk
 
 
 def data_volume(disk: PoolDisk) -> str:

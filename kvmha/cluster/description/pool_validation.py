@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from kvmha.policy.formats import format_list
-from kvmha.policy.pools import list_ports
+from kvmha.policy.disks.pools import list_ports
+from kvmha.policy.values.formats import format_list
 
 FIELDS_BY_KIND = {"drbd": ("ports", "nodes", "diskless", "device", "devices"), "folder": (), "rbd": ("user",)}
 """The fields that only one kind of pool has; the first of them is required."""

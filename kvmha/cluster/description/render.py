@@ -30,7 +30,7 @@ from kvmha.cluster.description.host_network import (
 from kvmha.cluster.description.validation import TEMPLATE_BY_SIZE
 from kvmha.errors import UserError
 from kvmha.host import data_files
-from kvmha.policy.secret_names import is_secret
+from kvmha.policy.cluster.secret_names import is_secret
 from kvmha.policy.timing import HOLD_MS
 from kvmha.record import Record
 from kvmha.tools.pacemaker import first_cib

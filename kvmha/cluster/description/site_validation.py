@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from kvmha.cluster.description import parsers
-from kvmha.policy.secret_names import hide_addresses
+from kvmha.policy.cluster.secret_names import hide_addresses
 
 Errors = Iterator[tuple[str, str]]
 

@@ -9,7 +9,7 @@ from kvmha.cluster.description.fields import CLUSTER, Backup
 from kvmha.cluster.description.fields.site import CLUSTER_NAME
 from kvmha.cluster.description.yaml_reader import Field, Mistake, Reader, build_record
 from kvmha.host import Host
-from kvmha.policy.site import SiteSettings
+from kvmha.policy.sites.site import SiteSettings
 from kvmha.record import Record
 from kvmha.store.files import SITE_YAML
 

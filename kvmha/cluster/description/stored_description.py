@@ -11,7 +11,7 @@ from typing import Any
 from kvmha.cluster.description import cluster_yaml, description_text
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
-from kvmha.policy.secret_names import HIDDEN, has_secret_address, is_secret
+from kvmha.policy.cluster.secret_names import HIDDEN, has_secret_address, is_secret
 from kvmha.record import plain
 from kvmha.store.blocks import DESCRIPTION
 from kvmha.tools.pacemaker import cib

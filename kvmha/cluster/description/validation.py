@@ -18,9 +18,9 @@ from kvmha.cluster.description.resource_ids import (
     drbd_device_id,
     fence_device_id,
 )
-from kvmha.policy.formats import format_count, format_list
-from kvmha.policy.network_links import normalize_address, split_zone
-from kvmha.policy.start_order import find_circle
+from kvmha.policy.guests.start_order import find_circle
+from kvmha.policy.networks.network_links import normalize_address, split_zone
+from kvmha.policy.values.formats import format_count, format_list
 
 Values = dict[str, Any]
 Errors = Iterator[tuple[str, str]]

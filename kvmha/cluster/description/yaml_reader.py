@@ -14,8 +14,15 @@ from typing import Any
 import yaml
 
 from kvmha.cluster.description import parsers
-from kvmha.policy.formats import format_list
-from kvmha.policy.secret_names import HIDDEN, has_secret_address, hide_addresses, hide_logins, is_hidden, is_secret
+from kvmha.policy.cluster.secret_names import (
+    HIDDEN,
+    has_secret_address,
+    hide_addresses,
+    hide_logins,
+    is_hidden,
+    is_secret,
+)
+from kvmha.policy.values.formats import format_list
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import escaping
 

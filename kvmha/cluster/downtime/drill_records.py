@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, Literal
 
-from kvmha.policy.failover_timeline import Moment
+from kvmha.policy.recovery.failover_timeline import Moment
 from kvmha.record import MESSAGE_AS_SAID, Record
 
 BEGINS = "begins"

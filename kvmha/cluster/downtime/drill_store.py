@@ -9,10 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, Literal
 
-from kvmha import dates, system_log
 from kvmha.cluster.downtime.drill_records import DrillOrder, Outcome
 from kvmha.errors import UserError
-from kvmha.host import Host
+from kvmha.host import Host, dates, system_log
 from kvmha.nodes import lock
 from kvmha.record import plain
 from kvmha.remedy import about, advise

@@ -14,9 +14,9 @@ from kvmha.cluster.downtime.drill_records import NODE_LOSS_DRILLS
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call, Nothing
-from kvmha.policy import action_times
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.recovery_objectives import MeasuredRecovery
+from kvmha.policy.cluster import action_times
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery
 from kvmha.record import Record
 from kvmha.store.files import OUTAGES
 from kvmha.tools.systemd import cluster_log

@@ -1,4 +1,4 @@
-"""A node's fencing levels by a cluster's configuration, as ``kvmha.policy.fencing_levels`` models them."""
+"""A node's fencing levels by a cluster's configuration, as ``kvmha.policy.fencing.fencing_levels`` models them."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from collections.abc import Collection, Iterable, Mapping
 from kvmha.cluster.facts import fence_times
 from kvmha.cluster.facts.fence_times import QueryTime
 from kvmha.cluster.facts.records import Facts, FenceDevice
-from kvmha.policy import fencing_levels
-from kvmha.policy.cluster_snapshot import NodeFenceDevice
-from kvmha.policy.fencing_levels import Level
-from kvmha.policy.network_links import normalize_address
-from kvmha.policy.power_agents import CONTROLLER_AGENTS
+from kvmha.policy.cluster.cluster_snapshot import NodeFenceDevice
+from kvmha.policy.fencing import fencing_levels
+from kvmha.policy.fencing.fencing_levels import Level
+from kvmha.policy.fencing.power_agents import CONTROLLER_AGENTS
+from kvmha.policy.networks.network_links import normalize_address
 from kvmha.record import Record
 from kvmha.tools.fencing import fence_agent
 

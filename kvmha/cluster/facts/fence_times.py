@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from kvmha.cluster.facts.records import Facts, FenceDevice
-from kvmha.policy import fencing_levels, level_tests, timing
-from kvmha.policy.fencing_proof import FencePath, FenceTrial, parse_node_trials
-from kvmha.policy.median import median
-from kvmha.policy.power_agents import SBD_AGENTS
-from kvmha.policy.secret_names import is_secret
+from kvmha.policy import timing
+from kvmha.policy.cluster.secret_names import is_secret
+from kvmha.policy.fencing import fencing_levels, level_tests
+from kvmha.policy.fencing.fencing_proof import FencePath, FenceTrial, parse_node_trials
+from kvmha.policy.fencing.power_agents import SBD_AGENTS
+from kvmha.policy.values.median import median
 from kvmha.record import Record
 
 PROMPT_LOOKS = 5

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import FenceDevice
 from kvmha.cluster.facts.ring import Ring
-from kvmha.policy.secret_names import HIDDEN, has_secret_address, is_secret
+from kvmha.policy.cluster.secret_names import HIDDEN, has_secret_address, is_secret
 from kvmha.tools.fencing.fence_agent import parse_host_map
 
 HEAD = f"""\

@@ -9,7 +9,7 @@ from kvmha.cluster.description.node_offers import node_attributes
 from kvmha.cluster.facts.from_files import facts_from_files, sbd_facts
 from kvmha.cluster.facts.records import DESCRIPTION, Facts, GuestFacts, Sbd
 from kvmha.cluster.facts.servers import list_described_servers
-from kvmha.policy.pools import list_ports
+from kvmha.policy.disks.pools import list_ports
 from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.fencing import sbd
 from kvmha.tools.pacemaker import booth_conf

@@ -17,11 +17,13 @@ from kvmha.cluster.facts.records import (
 )
 from kvmha.cluster.facts.ring import Device, Quorum, Ring, RingNode
 from kvmha.cluster.facts.written_disks import with_other_disks
-from kvmha.policy import cut_networks, firmware_copies, start_files, timing
-from kvmha.policy.guest_needs import GuestNeeds
-from kvmha.policy.network_links import normalize_address
-from kvmha.policy.node_facts import NodeFacts
-from kvmha.policy.power_agents import SBD_AGENTS
+from kvmha.policy import timing
+from kvmha.policy.fencing.power_agents import SBD_AGENTS
+from kvmha.policy.guests import firmware_copies, start_files
+from kvmha.policy.guests.guest_needs import GuestNeeds
+from kvmha.policy.hosts.node_facts import NodeFacts
+from kvmha.policy.networks import cut_networks
+from kvmha.policy.networks.network_links import normalize_address
 from kvmha.store.blocks import FIRMWARE
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.corosync.corosync_conf import Section

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import GUEST_AGENTS, definition_path
-from kvmha.policy import guest_claims
-from kvmha.policy.cluster_snapshot import INFINITY, parse_score
-from kvmha.policy.guest_claims import Conflict
+from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
+from kvmha.policy.guests import guest_claims
+from kvmha.policy.guests.guest_claims import Conflict
 
 if TYPE_CHECKING:
     from kvmha.cluster.facts.records import Facts

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENTS, definition_path
 from kvmha.cluster.facts.ties import PROMOTE, START
-from kvmha.policy.guest_claims import ADDRESS, ON_NODE
+from kvmha.policy.guests.guest_claims import ADDRESS, ON_NODE
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cluster_mounts
 from kvmha.tools.pacemaker.cib import Resource, is_true

@@ -8,15 +8,16 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
 from kvmha.cluster.facts.ties import Ties
-from kvmha.policy import fencing_levels, migration_prediction, timing
-from kvmha.policy.cluster_snapshot import add_scores, parse_score
-from kvmha.policy.cut_networks import CutNetworks
-from kvmha.policy.disk_places import ClusterMounts, DiskRecord
-from kvmha.policy.firmware_copies import FirmwareRecord
-from kvmha.policy.guest_claims import Conflict
-from kvmha.policy.guest_needs import GuestNeeds
-from kvmha.policy.node_facts import GuestDefinition, NodeFacts, Server
-from kvmha.policy.server_rooms import ServerRooms, parse_rooms
+from kvmha.policy import migration_prediction, timing
+from kvmha.policy.cluster.cluster_snapshot import add_scores, parse_score
+from kvmha.policy.disks.disk_places import ClusterMounts, DiskRecord
+from kvmha.policy.fencing import fencing_levels
+from kvmha.policy.guests.firmware_copies import FirmwareRecord
+from kvmha.policy.guests.guest_claims import Conflict
+from kvmha.policy.guests.guest_needs import GuestNeeds
+from kvmha.policy.hosts.node_facts import GuestDefinition, NodeFacts, Server
+from kvmha.policy.networks.cut_networks import CutNetworks
+from kvmha.policy.recovery.server_rooms import ServerRooms, parse_rooms
 from kvmha.record import Record
 from kvmha.tools.drbd.drbd_conf import DrbdResource
 from kvmha.tools.fencing import fence_agent

@@ -4,8 +4,16 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy.node_facts import COROSYNC, FENCE_DEVICE, QUORUM_DEVICE, SERVICE, TIME_SERVER, UPS_SERVER, Server
-from kvmha.policy.shutdown import split_ups
+from kvmha.policy.hosts.node_facts import (
+    COROSYNC,
+    FENCE_DEVICE,
+    QUORUM_DEVICE,
+    SERVICE,
+    TIME_SERVER,
+    UPS_SERVER,
+    Server,
+)
+from kvmha.policy.maintenance.shutdown import split_ups
 from kvmha.tools.network import service_probe
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import product
 
-from kvmha.policy.cluster_snapshot import INFINITY, parse_score
+from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
 from kvmha.tools.pacemaker.cib import Cib, Colocation, Order, Resource, is_true
 
 Action = tuple[str, str]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy import disk_places
-from kvmha.policy.disk_places import DiskRecord
+from kvmha.policy.disks import disk_places
+from kvmha.policy.disks.disk_places import DiskRecord
 from kvmha.tools.pacemaker.cib import Resource
 
 if TYPE_CHECKING:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from kvmha.cluster.downtime.drill_records import Recovery
-from kvmha.policy import failover_timeline as timeline
-from kvmha.policy.failover_timeline import Moment
-from kvmha.policy.formats import format_exact_seconds, format_seconds
+from kvmha.policy.recovery import failover_timeline as timeline
+from kvmha.policy.recovery.failover_timeline import Moment
+from kvmha.policy.values.formats import format_exact_seconds, format_seconds
 from kvmha.record import Record
 
 COLOURS = {

@@ -11,7 +11,7 @@ import re
 from typing import TYPE_CHECKING
 
 import kvmha
-from kvmha import dates
+from kvmha.host import dates
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
 
 if TYPE_CHECKING:

@@ -27,7 +27,7 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy.node_facts import NodeFacts
+from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools import nut

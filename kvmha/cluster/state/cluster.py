@@ -31,11 +31,12 @@ from kvmha.cluster.state.resources import (
 )
 from kvmha.host import Host
 from kvmha.nodes import own_name
-from kvmha.policy import cluster_snapshot, server_rooms
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.fencing_levels import WATCHDOG
-from kvmha.policy.holds import EFFECTS, Hold
-from kvmha.policy.node_facts import NodeFacts
+from kvmha.policy.cluster import cluster_snapshot
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster.holds import EFFECTS, Hold
+from kvmha.policy.fencing.fencing_levels import WATCHDOG
+from kvmha.policy.hosts.node_facts import NodeFacts
+from kvmha.policy.recovery import server_rooms
 from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import cib as cib_reader

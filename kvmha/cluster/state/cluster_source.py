@@ -19,11 +19,12 @@ from kvmha.cluster.state.update_record import find_updated_node
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, Host
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy import backup_records, fencing_proof
-from kvmha.policy.backup_plan import ClusterBackups
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.node_facts import GuestDefinition, NodeFacts
-from kvmha.policy.site import SiteSettings, describe_pulled
+from kvmha.policy.backups import backup_records
+from kvmha.policy.backups.backup_plan import ClusterBackups
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.fencing import fencing_proof
+from kvmha.policy.hosts.node_facts import GuestDefinition, NodeFacts
+from kvmha.policy.sites.site import SiteSettings, describe_pulled
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.blocks import BACKUPS

@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 
 from kvmha.cluster.facts import Facts
 from kvmha.host import CommandError, Host
-from kvmha.policy.program_version import parse_version
+from kvmha.policy.hosts.program_version import parse_version
 from kvmha.tools.pacemaker import cib as cib_tools
 from kvmha.tools.pacemaker import crm_simulate
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.facts.ties import resolve_names, split_colocation
-from kvmha.policy.cluster_snapshot import ColocationScore, LocationScore, ResourceRole, parse_score
+from kvmha.policy.cluster.cluster_snapshot import ColocationScore, LocationScore, ResourceRole, parse_score
 from kvmha.tools.pacemaker.cib import Cib, Expression, Location, Rule
 from kvmha.tools.pacemaker.cib.holds import DATED_PREFIXES
 

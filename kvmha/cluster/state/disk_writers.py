@@ -10,10 +10,10 @@ import re
 from collections.abc import Iterator, Sequence
 
 from kvmha.host import CommandTimeout, Host
-from kvmha.policy import disk_places
-from kvmha.policy.guest_claims import SAME_DISK, Claim, find_conflicts
-from kvmha.policy.node_facts import GuestDefinition
-from kvmha.policy.run_state import DiskWriter
+from kvmha.policy.disks import disk_places
+from kvmha.policy.guests.guest_claims import SAME_DISK, Claim, find_conflicts
+from kvmha.policy.guests.run_state import DiskWriter
+from kvmha.policy.hosts.node_facts import GuestDefinition
 from kvmha.storage.disks import find_disks
 from kvmha.storage.exclusive_use import with_aliases
 from kvmha.tools.domain.exclusive_use import disk_claims

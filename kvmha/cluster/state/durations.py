@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_times import QueryTime, measured_query_times
-from kvmha.policy.median import median
+from kvmha.policy.values.median import median
 from kvmha.tools.pacemaker.cib.node_status import OperationResult
 
 

@@ -14,12 +14,12 @@ from kvmha.cluster.facts.records import FenceDevice
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, CommandTimeout, Host
-from kvmha.policy import fencing_levels, fencing_proof, level_proofs, level_tests
-from kvmha.policy.fencing_levels import WATCHDOG_AGENT, Level
-from kvmha.policy.fencing_proof import ANSWERS, FAILED, OFF, ON, FencePath, FenceTrial
-from kvmha.policy.level_proofs import LevelProof
-from kvmha.policy.level_tests import LevelTest
-from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
+from kvmha.policy.fencing import fencing_levels, fencing_proof, level_proofs, level_tests
+from kvmha.policy.fencing.fencing_levels import WATCHDOG_AGENT, Level
+from kvmha.policy.fencing.fencing_proof import ANSWERS, FAILED, OFF, ON, FencePath, FenceTrial
+from kvmha.policy.fencing.level_proofs import LevelProof
+from kvmha.policy.fencing.level_tests import LevelTest
+from kvmha.policy.fencing.power_agents import POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.remedy import about, advise
 from kvmha.store.attributes import FENCE_TRIALS, LAST_FENCING, LEVEL_TESTS
 from kvmha.tools.fencing import agent_errors, fence_agent
@@ -29,7 +29,7 @@ from kvmha.tools.pacemaker.cib import parse_timeout_ms
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 if TYPE_CHECKING:
-    from kvmha.policy.fencing_proof import TrialState
+    from kvmha.policy.fencing.fencing_proof import TrialState
 
 SWITCH_LIMIT = 60.0
 """Seconds to switch one device, unless the cluster allows it more."""

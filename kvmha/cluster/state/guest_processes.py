@@ -7,7 +7,7 @@ from functools import partial
 
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools import libvirt
 from kvmha.tools.domain import parse_identity

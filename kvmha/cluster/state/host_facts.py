@@ -15,8 +15,8 @@ from kvmha.cluster.state.node_facts import name_other_manager, query_kept_defini
 from kvmha.cluster.state.replica_disks import gather_replica_disks
 from kvmha.cluster.state.write_latency import measure_write_latency
 from kvmha.host import Host
-from kvmha.policy.host_facts import HostFacts, HugePagePool, Stall
-from kvmha.policy.node_facts import NodeFacts
+from kvmha.policy.hosts.host_facts import HostFacts, HugePagePool, Stall
+from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.remedy import problem_of
 from kvmha.tools.block import block_device
 from kvmha.tools.linux import capacity, pressure, process_memory, processor

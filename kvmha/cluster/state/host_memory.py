@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from kvmha.host import UNREADABLE, Host
-from kvmha.policy.host_facts import GuestMemory, HugePagePool
+from kvmha.policy.hosts.host_facts import GuestMemory, HugePagePool
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.linux import meminfo, process_memory
 from kvmha.tools.qemu import qemu_memory

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from kvmha.cluster.state.node_bridges import gather_bridges
 from kvmha.host import Host
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy.host_facts import Bond, GuestBridge, PeerPath
+from kvmha.policy.hosts.host_facts import Bond, GuestBridge, PeerPath
 from kvmha.tools.domain import DomainXmlError, needs
 from kvmha.tools.network import bonding, cards, network_path
 from kvmha.tools.network.guest_networks import LINKS

@@ -10,8 +10,8 @@ import functools
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from kvmha.host import CommandError, CommandTimeout, Host
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.host_facts import DRBD, MULTIPATH, NFS, OTHER, GuestDisk, StorageLayer, nfs_soft_wait_s
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.hosts.host_facts import DRBD, MULTIPATH, NFS, OTHER, GuestDisk, StorageLayer, nfs_soft_wait_s
 from kvmha.storage import locks
 from kvmha.storage.disks import find_disks
 from kvmha.storage.guest_user import is_refused_to_root

@@ -11,8 +11,8 @@ from kvmha.cluster.state.missing_needs import ObjectsView, OwnView, find_missing
 from kvmha.cluster.state.secret_files import read_guest_secrets
 from kvmha.firmware.paths import parse_paths
 from kvmha.host import CommandTimeout, Host
-from kvmha.policy import firmware_copies, start_files
-from kvmha.policy.node_facts import GuestDefinition
+from kvmha.policy.guests import firmware_copies, start_files
+from kvmha.policy.hosts.node_facts import GuestDefinition
 from kvmha.storage.disks import find_disks
 from kvmha.storage.exclusive_use import read_claims
 from kvmha.storage.locks import guest_lock_s, has_disk_with_endless_locks

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterable, Sequence
 
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.vlan_bridges import find_needed
+from kvmha.policy.networks.vlan_bridges import find_needed
 from kvmha.storage.disks import POOL_FOLDERS, find_disks
 from kvmha.storage.image_files import read_named_files
 from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from urllib.parse import quote, unquote
 
 from kvmha.host import Host
-from kvmha.policy.host_facts import GuestBridge
+from kvmha.policy.hosts.host_facts import GuestBridge
 from kvmha.store.attributes import BRIDGES
 from kvmha.store.decoding import list_of
 from kvmha.tools.libvirt import network_bridges

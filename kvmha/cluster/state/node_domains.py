@@ -20,9 +20,9 @@ from kvmha.cluster.state.missing_files import LIBVIRT_FOLDER, URI
 from kvmha.cluster.state.node_facts import read_definition
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy.guest import GuestIdentity, GuestState
-from kvmha.policy.node_facts import GuestDefinition
-from kvmha.policy.run_state import DiskWriter, LibvirtAnswers
+from kvmha.policy.guests.guest import GuestIdentity, GuestState
+from kvmha.policy.guests.run_state import DiskWriter, LibvirtAnswers
+from kvmha.policy.hosts.node_facts import GuestDefinition
 from kvmha.record import Record
 from kvmha.tools import libvirt
 from kvmha.tools.libvirt import migration_uri

@@ -16,9 +16,9 @@ from kvmha.cluster.state.missing_files import JUDGE_LIMIT, LIBVIRT_FOLDER, URI, 
 from kvmha.cluster.state.secret_files import read_secret_files
 from kvmha.host import CommandError, CommandFailed, Completed, Host
 from kvmha.nodes import own_name
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.node_facts import REFUSED, GuestDefinition, NodeFacts
-from kvmha.policy.processors import NodeProcessor
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.hosts.node_facts import REFUSED, GuestDefinition, NodeFacts
+from kvmha.policy.hosts.processors import NodeProcessor
 from kvmha.remedy import about
 from kvmha.storage import definition_copies
 from kvmha.tools import alert_conf

@@ -12,7 +12,7 @@ from collections.abc import Collection, Mapping, Sequence
 from kvmha.cluster.state.missing_files import URI
 from kvmha.cluster.state.node_report import query_reports
 from kvmha.host import CommandError, Host
-from kvmha.policy.processors import NodeProcessor
+from kvmha.policy.hosts.processors import NodeProcessor
 from kvmha.record import Record
 from kvmha.store.files import PROCESSORS
 from kvmha.tools.libvirt import import_binding

@@ -9,7 +9,7 @@ from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call
-from kvmha.policy.node_facts import NodeFacts, parse_node_facts
+from kvmha.policy.hosts.node_facts import NodeFacts, parse_node_facts
 from kvmha.record import Record
 from kvmha.remedy import about
 

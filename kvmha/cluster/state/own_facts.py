@@ -18,7 +18,7 @@ from kvmha.cluster.state.node_report import publish_report
 from kvmha.cluster.state.servers import gather_servers
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy.node_facts import NodeFacts
+from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.tools.corosync import corosync_conf
 
 

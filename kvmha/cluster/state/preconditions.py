@@ -17,11 +17,11 @@ from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError, CommandTimeout, Host
 from kvmha.nodes import readiness
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import time_window
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.drill_gates import GATES, BackupState, DrillContext, judge_own_backups
-from kvmha.policy.formats import format_age
-from kvmha.policy.units import HOUR_S
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.drills.drill_gates import GATES, BackupState, DrillContext, judge_own_backups
+from kvmha.policy.values import time_window
+from kvmha.policy.values.formats import format_age
+from kvmha.policy.values.units import HOUR_S
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.store.files import DRILL_CONF

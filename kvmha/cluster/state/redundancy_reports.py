@@ -5,10 +5,9 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection
 
-from kvmha import dates
-from kvmha.host import Host
-from kvmha.policy import early_warnings
-from kvmha.policy.early_warnings import DeadLink, EndingCertificate, RedundancyReport
+from kvmha.host import Host, dates
+from kvmha.policy.hosts import early_warnings
+from kvmha.policy.hosts.early_warnings import DeadLink, EndingCertificate, RedundancyReport
 from kvmha.store.attributes import REDUNDANCY
 from kvmha.tools import x509
 from kvmha.tools.pacemaker import node_attributes

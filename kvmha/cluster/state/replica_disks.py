@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.host import Host
-from kvmha.policy.host_facts import ReplicaDisk
-from kvmha.policy.peer_data import is_same_node
+from kvmha.policy.drbd.peer_data import is_same_node
+from kvmha.policy.hosts.host_facts import ReplicaDisk
 from kvmha.tools.block import block_device, lvm, thin_pools
 from kvmha.tools.drbd import drbd_conf
 

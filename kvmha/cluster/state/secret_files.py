@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from xml.etree import ElementTree
 
 from kvmha.host import Host
-from kvmha.policy.node_facts import SecretFile
+from kvmha.policy.hosts.node_facts import SecretFile
 from kvmha.tools.domain.disks import Secret
 from kvmha.tools.domain.start_needs import parse_start_needs
 from kvmha.tools.libvirt.start_objects import SECRETS_FOLDER, secret_path

@@ -14,7 +14,7 @@ from kvmha.cluster.state.cluster import params_by_definition
 from kvmha.cluster.state.host_storage import DEFINITION_LIMIT, read_definitions
 from kvmha.cluster.state.node_facts import query_kept_definitions
 from kvmha.host import Completed, Host
-from kvmha.policy.node_facts import NAME_SERVER, STORAGE_SERVER, TIME_SERVER, Server
+from kvmha.policy.hosts.node_facts import NAME_SERVER, STORAGE_SERVER, TIME_SERVER, Server
 from kvmha.storage.disks import find_disks
 from kvmha.tools.block import block_device
 from kvmha.tools.linux import mountinfo, server_files

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state.guest_identity import effective_params
-from kvmha.policy.cluster_snapshot import ADDRESS, ClusterSnapshot
-from kvmha.policy.network_links import normalize_address
+from kvmha.policy.cluster.cluster_snapshot import ADDRESS, ClusterSnapshot
+from kvmha.policy.networks.network_links import normalize_address
 from kvmha.tools.network import service_clients, service_probe
 from kvmha.tools.network.service_clients import ProbeTarget
 from kvmha.tools.pacemaker.cib import Cib

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy import site_records
-from kvmha.policy.site import SiteState
-from kvmha.policy.site_switch import Watch
+from kvmha.policy.sites import site_records
+from kvmha.policy.sites.site import SiteState
+from kvmha.policy.sites.site_switch import Watch
 from kvmha.remedy import about
 from kvmha.store.files import SITE_RECORDS, SITE_WATCH
 

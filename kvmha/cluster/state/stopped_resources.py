@@ -7,9 +7,9 @@ from kvmha.cluster.state.cluster import build_snapshot, gather_snapshot
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.policy import stopped_resources
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.stopped_resources import StoppedResource
+from kvmha.policy.cluster import stopped_resources
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster.stopped_resources import StoppedResource
 from kvmha.tools.pacemaker import crm_simulate
 
 ROUNDS = 6

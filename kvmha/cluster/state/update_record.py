@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.errors import UserError
-from kvmha.policy.update_run import UpdateRun
+from kvmha.policy.maintenance.update_run import UpdateRun
 from kvmha.store.blocks import UPDATE
 from kvmha.tools.pacemaker.cib import Cib, Element, own_properties
 

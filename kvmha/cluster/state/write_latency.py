@@ -7,7 +7,7 @@ import os
 from collections.abc import Iterable
 
 from kvmha.host import CommandError, Host
-from kvmha.policy.host_facts import GuestDisk, WriteLatency
+from kvmha.policy.hosts.host_facts import GuestDisk, WriteLatency
 from kvmha.tools.block import fio
 from kvmha.tools.linux import mountinfo
 

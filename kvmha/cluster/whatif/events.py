@@ -32,11 +32,11 @@ from kvmha.cluster.whatif.event_table import (
     UNPLUG,
 )
 from kvmha.errors import UserError, no_such
-from kvmha.policy import server_rooms
-from kvmha.policy.cluster_snapshot import MEMBER, ClusterSnapshot
-from kvmha.policy.failover import FailureEvent
-from kvmha.policy.formats import format_list
-from kvmha.policy.units import MIB, TIB, parse_size
+from kvmha.policy.cluster.cluster_snapshot import MEMBER, ClusterSnapshot
+from kvmha.policy.recovery import server_rooms
+from kvmha.policy.recovery.failover import FailureEvent
+from kvmha.policy.values.formats import format_list
+from kvmha.policy.values.units import MIB, TIB, parse_size
 from kvmha.record import Record
 from kvmha.remedy import about
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.policy import failover
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.failover import ERROR, NOTE, Caution, FailoverOutlook, FailureEvent
-from kvmha.policy.formats import format_duration
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.recovery import failover
+from kvmha.policy.recovery.failover import ERROR, NOTE, Caution, FailoverOutlook, FailureEvent
+from kvmha.policy.values.formats import format_duration
 
 
 def find_cautions(snapshot: ClusterSnapshot, trouble: FailureEvent, outlook: FailoverOutlook) -> Iterator[Caution]:

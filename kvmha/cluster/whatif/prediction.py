@@ -9,8 +9,8 @@ from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.cluster.whatif.simulation import Simulation
 from kvmha.host import Host
 from kvmha.policy import migration_prediction
-from kvmha.policy.failover import ERROR
-from kvmha.policy.whatif_answer import STAYS, Answer
+from kvmha.policy.recovery.failover import ERROR
+from kvmha.policy.recovery.whatif_answer import STAYS, Answer
 from kvmha.store import decision_journal
 from kvmha.tools.pacemaker import crm_simulate
 

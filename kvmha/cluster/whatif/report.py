@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.policy.action_times import PlanMoment
-from kvmha.policy.failover import ERROR
-from kvmha.policy.formats import format_seconds
-from kvmha.policy.stopped_resources import NOT_STARTED
+from kvmha.policy.cluster.action_times import PlanMoment
+from kvmha.policy.cluster.stopped_resources import NOT_STARTED
+from kvmha.policy.recovery.failover import ERROR
+from kvmha.policy.recovery.whatif_answer import DOWN, HELD, STARTS, STAYS, STOPS, TWICE, Answer, Fate, Phase
 from kvmha.policy.timing import TimeRange
-from kvmha.policy.whatif_answer import DOWN, HELD, STARTS, STAYS, STOPS, TWICE, Answer, Fate, Phase
+from kvmha.policy.values.formats import format_seconds
 
 MARKS = {ERROR: "!!", "warning": "! ", "note": "- "}
 

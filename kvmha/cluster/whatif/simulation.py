@@ -9,12 +9,13 @@ from kvmha.cluster.whatif import event_table, events, lost_mains
 from kvmha.cluster.whatif.events import Event
 from kvmha.host import CommandTimeout, Host
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy import failover, placement, whatif_answer
-from kvmha.policy.cluster_snapshot import GUEST, REPLICA, ClusterSnapshot
-from kvmha.policy.failover import ERROR, NOTE, WARNING, Caution, FailoverOutlook, FailureEvent, Severity
-from kvmha.policy.formats import format_first, format_list
-from kvmha.policy.scheduler_plan import PlannedTransition
-from kvmha.policy.whatif_answer import DOWN, HELD, STOPS, Answer, Phase, SimulatedEvents
+from kvmha.policy import placement
+from kvmha.policy.cluster.cluster_snapshot import GUEST, REPLICA, ClusterSnapshot
+from kvmha.policy.cluster.scheduler_plan import PlannedTransition
+from kvmha.policy.recovery import failover, whatif_answer
+from kvmha.policy.recovery.failover import ERROR, NOTE, WARNING, Caution, FailoverOutlook, FailureEvent, Severity
+from kvmha.policy.recovery.whatif_answer import DOWN, HELD, STOPS, Answer, Phase, SimulatedEvents
+from kvmha.policy.values.formats import format_first, format_list
 from kvmha.remedy import problem_of
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_simulate

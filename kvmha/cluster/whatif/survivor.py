@@ -6,9 +6,10 @@ from kvmha.cluster.state import cluster_source
 from kvmha.cluster.state.cluster_source import ClusterFiles, Source
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
-from kvmha.policy import failover, survivor
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.survivor import SurvivorDecision
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.fencing import survivor
+from kvmha.policy.fencing.survivor import SurvivorDecision
+from kvmha.policy.recovery import failover
 from kvmha.record import Record
 from kvmha.store import decision_journal
 from kvmha.tools.pacemaker import cib as cib_reader

@@ -5,8 +5,8 @@ from __future__ import annotations
 from kvmha.cluster.html import charts, report_file
 from kvmha.cluster.html.rendering import render
 from kvmha.host import Host
-from kvmha.policy.action_times import PlanMoment
-from kvmha.policy.whatif_answer import Answer, Phase
+from kvmha.policy.cluster.action_times import PlanMoment
+from kvmha.policy.recovery.whatif_answer import Answer, Phase
 from kvmha.record import Record
 
 MAX_GRID_LINES = 10

@@ -13,8 +13,8 @@ from collections.abc import Callable, Mapping
 
 from kvmha.features.adopt.differences import SHELL_TRUE, name_differences
 from kvmha.ocf.spec import Param
-from kvmha.policy.booleans import is_true
-from kvmha.policy.promotion import parse_scores
+from kvmha.policy.cluster.booleans import is_true
+from kvmha.policy.drbd.promotion import parse_scores
 from kvmha.record import Record
 from kvmha.resources.floating_ip.params import PARAMS as ADDRESS_PARAMS
 from kvmha.resources.virtual_domain.params import PARAMS as GUEST_PARAMS

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvmha.policy.cluster_snapshot import UNCOUNTED
+from kvmha.policy.cluster.cluster_snapshot import UNCOUNTED
 from kvmha.policy.placement import COUNTING_STRATEGIES
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib

@@ -12,7 +12,7 @@ from kvmha.features.adopt import adopt_plan, adopt_steps
 from kvmha.features.adopt.adopt_plan import AdoptPlan
 from kvmha.features.adopt.adopt_steps import Proof
 from kvmha.host import Host
-from kvmha.policy.claims import CONTROL
+from kvmha.policy.cluster.claims import CONTROL
 from kvmha.remedy import join
 
 

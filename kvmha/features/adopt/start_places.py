@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.cluster.state import guest_processes
 from kvmha.cluster.state.constraints import ConstraintReader
-from kvmha.policy.cluster_snapshot import INFINITY, add_scores
+from kvmha.policy.cluster.cluster_snapshot import INFINITY, add_scores
 from kvmha.tools.pacemaker import cib, cluster_mounts
 from kvmha.tools.pacemaker.cib import is_true, node_status
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus

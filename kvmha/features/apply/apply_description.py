@@ -30,8 +30,8 @@ from kvmha.features.apply.described_definitions import read_definitions
 from kvmha.features.apply.host_files import HostFiles
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy.claims import CHANGE, CONTROL
-from kvmha.policy.stopped_resources import StoppedResource
+from kvmha.policy.cluster.claims import CHANGE, CONTROL
+from kvmha.policy.cluster.stopped_resources import StoppedResource
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.store import decision_journal

@@ -15,7 +15,7 @@ from kvmha.features.apply.stored_settings import find_differences
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
-from kvmha.policy.scheduler_plan import PlannedChange
+from kvmha.policy.cluster.scheduler_plan import PlannedChange
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.corosync import corosync_conf

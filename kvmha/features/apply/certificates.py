@@ -18,7 +18,7 @@ from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.host_survey import INSTALL_MARK, HostSurvey
 from kvmha.features.apply.root_shell import RootShell
 from kvmha.host import CommandError, Host
-from kvmha.policy import early_warnings
+from kvmha.policy.hosts import early_warnings
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools import x509

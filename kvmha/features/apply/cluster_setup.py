@@ -28,7 +28,7 @@ from kvmha.features.apply.host_preparation import STOP_CLUSTER, CertificateOptio
 from kvmha.features.apply.host_survey import BARE, MEMBER
 from kvmha.features.apply.new_services import NewServices
 from kvmha.host import Host
-from kvmha.policy.survivor import TIMER as SURVIVOR_TIMER
+from kvmha.policy.fencing.survivor import TIMER as SURVIVOR_TIMER
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.corosync import corosync_conf

@@ -25,8 +25,8 @@ from kvmha.features.apply.apply_plan import ApplyPlan
 from kvmha.features.apply.running_nodes import Values, as_options, describe_nodes
 from kvmha.features.apply.running_resources import describe_resources, find_obstacle
 from kvmha.host import Host
+from kvmha.policy.cluster.secret_names import hide_addresses
 from kvmha.policy.protection.node_points import RESTART_MARK
-from kvmha.policy.secret_names import hide_addresses
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.store.files import FIREWALL_RULES

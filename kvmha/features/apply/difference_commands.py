@@ -13,7 +13,7 @@ from typing import Any
 
 from kvmha.cluster.description import crmsh_commands, pcs_commands
 from kvmha.cluster.description.creation_commands import creation_argvs
-from kvmha.policy.secret_names import HIDDEN, hide_addresses, is_secret
+from kvmha.policy.cluster.secret_names import HIDDEN, hide_addresses, is_secret
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
 from kvmha.tools.pacemaker.cib import definition_changes, merge_alert
 from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, REMOVE, Difference, FieldChange

@@ -20,9 +20,9 @@ from kvmha.features.apply import dead_groups, new_thin_pools
 from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.new_thin_pools import NewPool, PoolFinding
 from kvmha.features.apply.root_shell import RootShell
-from kvmha.policy.pool_state import name_first
-from kvmha.policy.pools import MADE, READY
-from kvmha.policy.replica import DISKLESS
+from kvmha.policy.disks.pool_state import name_first
+from kvmha.policy.disks.pools import MADE, READY
+from kvmha.policy.drbd.replica import DISKLESS
 from kvmha.remedy import about, advise
 from kvmha.store import decision_journal
 from kvmha.tools.block import lvm, thin_pools

@@ -12,7 +12,7 @@ from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
-from kvmha.policy.peer_data import is_same_node
+from kvmha.policy.drbd.peer_data import is_same_node
 from kvmha.record import Record
 from kvmha.tools.drbd import shared_secret
 

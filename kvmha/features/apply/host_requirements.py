@@ -14,8 +14,8 @@ from kvmha.features.apply.new_thin_pools import PoolFinding
 from kvmha.features.apply.root_shell import RootShell
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.network_links import normalize_address
-from kvmha.policy.peer_data import is_same_node
+from kvmha.policy.drbd.peer_data import is_same_node
+from kvmha.policy.networks.network_links import normalize_address
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.fencing import sbd
 from kvmha.tools.libvirt import hook

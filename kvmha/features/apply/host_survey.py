@@ -11,7 +11,7 @@ from kvmha.cluster.state.node_facts import CIB_COPY
 from kvmha.errors import UserError
 from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.root_shell import RootShell
-from kvmha.policy.network_links import normalize_address
+from kvmha.policy.networks.network_links import normalize_address
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.files import FIREWALL_RULES, JOINING

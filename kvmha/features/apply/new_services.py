@@ -16,7 +16,7 @@ from kvmha.features.apply import daemon_restart, quorum_device
 from kvmha.features.apply.apply_plan import WantedCluster
 from kvmha.features.apply.host_preparation import HostPreparation, refuse
 from kvmha.nodes import lock
-from kvmha.policy.claims import DRAIN
+from kvmha.policy.cluster.claims import DRAIN
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.files import DRILL_LOCK
 

@@ -12,10 +12,10 @@ from kvmha.cluster.description.fields import Pool
 from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.root_shell import RootShell
 from kvmha.host import CommandError
-from kvmha.policy import thin_layout
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.thin_layout import ThinLayout
-from kvmha.policy.units import MIB
+from kvmha.policy.disks import thin_layout
+from kvmha.policy.disks.thin_layout import ThinLayout
+from kvmha.policy.values.formats import format_bytes
+from kvmha.policy.values.units import MIB
 from kvmha.record import Record
 from kvmha.tools.block import lvm, thin_pools
 

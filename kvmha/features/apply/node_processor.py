@@ -11,9 +11,9 @@ from kvmha.cluster.state.missing_files import URI
 from kvmha.cluster.state.node_facts import query_kept_definitions
 from kvmha.features.apply.root_shell import RootShell
 from kvmha.host import Host
-from kvmha.policy import cluster_processor
-from kvmha.policy.cluster_processor import describe_cpu, describe_harm, describe_lacks, find_differences
-from kvmha.policy.processors import HOST_MODEL, Cpu
+from kvmha.policy.hosts import cluster_processor
+from kvmha.policy.hosts.cluster_processor import describe_cpu, describe_harm, describe_lacks, find_differences
+from kvmha.policy.hosts.processors import HOST_MODEL, Cpu
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.processor import parse_cpu

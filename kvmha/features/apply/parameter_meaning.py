@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable
 
 from kvmha.ocf.spec import Param, ParamError
-from kvmha.policy.network_links import normalize_address
+from kvmha.policy.networks.network_links import normalize_address
 from kvmha.resources.drbd.params import PARAMS as DRBD
 from kvmha.resources.floating_ip.params import PARAMS as FLOATING_IP
 from kvmha.resources.virtual_domain.params import PARAMS as VIRTUAL_DOMAIN

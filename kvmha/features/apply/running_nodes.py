@@ -14,8 +14,8 @@ from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import FenceDevice
 from kvmha.cluster.facts.ring import Ring, RingNode
 from kvmha.host import CommandError, Host
-from kvmha.policy.cluster_snapshot import UNCOUNTED
-from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES, SBD_AGENTS
+from kvmha.policy.cluster.cluster_snapshot import UNCOUNTED
+from kvmha.policy.fencing.power_agents import POWER_ON_ALERT, POWER_ON_NODES, SBD_AGENTS
 from kvmha.tools.fencing import sbd
 from kvmha.tools.fencing.fence_agent import parse_host_map
 from kvmha.tools.pacemaker.cib import Cib, is_true, parse_interval_ms

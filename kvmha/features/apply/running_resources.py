@@ -16,8 +16,8 @@ from kvmha.cluster.description.live_fields import list_colocated, list_scored_no
 from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id
 from kvmha.features.apply.running_nodes import Values, as_number, as_options, without_defaults
 from kvmha.host import CommandError, Host
-from kvmha.policy.network_links import normalize_address
-from kvmha.policy.power_agents import POWER_ON_ALERT
+from kvmha.policy.fencing.power_agents import POWER_ON_ALERT
+from kvmha.policy.networks.network_links import normalize_address
 from kvmha.tools import drbd
 from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT, DRBD_AGENT, GUEST_AGENT

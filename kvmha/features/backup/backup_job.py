@@ -19,8 +19,8 @@ from kvmha.actions.guest_data.guest_view import DiskView, GuestView, ViewError, 
 from kvmha.features.backup.change_tracking import ChangeTracker
 from kvmha.host import Host
 from kvmha.host.interruption import Undisturbed
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.units import MIB
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.values.units import MIB
 from kvmha.record import Record
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt import BACKUP, LibvirtError, LibvirtUnreachable

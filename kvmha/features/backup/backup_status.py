@@ -8,9 +8,9 @@ from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.backup import schedule
 from kvmha.host import CommandError, Host
-from kvmha.policy import backup_plan, backup_upkeep
-from kvmha.policy.backup_plan import ClusterBackups, GuestBackupState
-from kvmha.policy.backup_upkeep import RepositoryState
+from kvmha.policy.backups import backup_plan, backup_upkeep
+from kvmha.policy.backups.backup_plan import ClusterBackups, GuestBackupState
+from kvmha.policy.backups.backup_upkeep import RepositoryState
 from kvmha.record import Record
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error
 

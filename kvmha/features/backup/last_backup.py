@@ -35,13 +35,13 @@ from kvmha.nodes import calls, lock, own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call, Named, Nothing
 from kvmha.ocf import state_file
-from kvmha.policy import backup_plan
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.claims import CHANGE, READ, ClaimKind
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
-from kvmha.policy.guest_state import LAST_BACKUP_LOCK
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.cluster.claims import CHANGE, READ, ClaimKind
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Resource
+from kvmha.policy.guests.guest_state import LAST_BACKUP_LOCK
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.tools.domain.disks import parse_hard_disks

@@ -16,8 +16,8 @@ from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.host.interruption import Undisturbed
 from kvmha.ocf import state_file
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.guest_state import AWAKE, SHUT_DOWN_FILE
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.guests.guest_state import AWAKE, SHUT_DOWN_FILE
 from kvmha.remedy import about, advise
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.libvirt.kept_shutdown import GONE, LATE, KeptShutdown

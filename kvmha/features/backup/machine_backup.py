@@ -24,11 +24,11 @@ from kvmha.features.backup import node_work, schedule
 from kvmha.features.backup.backup_job import URI, Base, check_running_view, open_running_view
 from kvmha.features.backup.leaving_guest import LeavingGuest
 from kvmha.host import Host
-from kvmha.policy import backup_plan
-from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.backups.backup_plan import BackupSettings, ClusterBackups
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.remedy import about, advise
 from kvmha.storage import layers
 from kvmha.store.files import LAST_BACKUPS

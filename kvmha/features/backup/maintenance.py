@@ -16,11 +16,11 @@ from kvmha.errors import UserError
 from kvmha.features.backup import node_work, removal, schedule
 from kvmha.host import CommandError, Host
 from kvmha.nodes import lock, own_name
-from kvmha.policy import backup_upkeep
-from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-from kvmha.policy.backup_records import UpkeepRecord
-from kvmha.policy.backup_upkeep import COPY, PARTS, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups import backup_upkeep
+from kvmha.policy.backups.backup_plan import BackupSettings, ClusterBackups
+from kvmha.policy.backups.backup_records import UpkeepRecord
+from kvmha.policy.backups.backup_upkeep import COPY, PARTS, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.store.files import UPKEEP_LOCK
 from kvmha.tools.restic import RepositoryDamagedError, RepositoryMissingError, Restic

@@ -10,10 +10,10 @@ from kvmha.actions.command_frame.frame import operate
 from kvmha.errors import UserError
 from kvmha.features.backup import removal
 from kvmha.host import Host
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.claims import READ
-from kvmha.policy.renamed_backups import is_same_guest
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.backups.renamed_backups import is_same_guest
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.cluster.claims import READ
 from kvmha.remedy import about, advise
 
 

@@ -19,8 +19,8 @@ from kvmha.host.interruption import Interruptible
 from kvmha.nodes import calls
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call, Request
-from kvmha.policy import backup_plan
-from kvmha.policy.claims import READ
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.cluster.claims import READ
 from kvmha.record import Record
 from kvmha.remedy import about, without_subject
 from kvmha.tools.systemd import background

@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 
-from kvmha import system_log
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.actions.backup_store.catalog import find_backups
 from kvmha.actions.backup_store.store import USUAL, BackupCost, BackupRequest, Preparation, store_view
@@ -23,17 +22,17 @@ from kvmha.cluster.state import cluster_source
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.backup.backup_job import definition_files
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError, Host, system_log
 from kvmha.host.interruption import Interruptible, Undisturbed
 from kvmha.nodes import calls, own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call
-from kvmha.policy import backup_plan
-from kvmha.policy.backup_plan import GuestBackupSettings
-from kvmha.policy.disk_snapshots import BACKUP
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.stored_backups import Backup
-from kvmha.policy.thin_room import KEEP_LIMIT_PERCENT
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.backups.backup_plan import GuestBackupSettings
+from kvmha.policy.backups.disk_snapshots import BACKUP
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.disks.thin_room import KEEP_LIMIT_PERCENT
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools import drbd

@@ -21,9 +21,9 @@ from kvmha.actions.sandbox.copy_group import BOOT_LIMIT, PROOF, CopyGroup, Guest
 from kvmha.actions.sandbox.copy_watch import CopyWatch, ProofInterruptedError, ProofWatch
 from kvmha.features.backup import node_work
 from kvmha.host import CommandError, Host
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.backup_records import FAILED, UNKNOWN, ProofRecord
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.backups.backup_records import FAILED, UNKNOWN, ProofRecord
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.tools.restic import Restic, StoredFile
 
 

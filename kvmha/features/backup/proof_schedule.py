@@ -9,9 +9,9 @@ from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.backup import node_work, proof, schedule
 from kvmha.host import CommandError, Host
-from kvmha.policy import backup_plan
-from kvmha.policy.backup_records import ProofRecord
-from kvmha.policy.units import KIB_PER_MIB
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.backups.backup_records import ProofRecord
+from kvmha.policy.values.units import KIB_PER_MIB
 from kvmha.record import Record
 from kvmha.tools import restic
 from kvmha.tools.nbd import nbdkit

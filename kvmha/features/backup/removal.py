@@ -8,20 +8,19 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping, Sequence
 
-from kvmha import system_log
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.catalog import Catalog, is_finished
 from kvmha.cluster.state import site_state, steady_clock
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, cannot_read
-from kvmha.host import CommandError, Host
-from kvmha.policy import stored_backups
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.backup_records import is_past
-from kvmha.policy.renamed_backups import split_by_guest
-from kvmha.policy.site import describe_pulled
-from kvmha.policy.stored_backups import Backup
-from kvmha.policy.units import DAY_S, HOUR_S
+from kvmha.host import CommandError, Host, system_log
+from kvmha.policy.backups import stored_backups
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.backups.backup_records import is_past
+from kvmha.policy.backups.renamed_backups import split_by_guest
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites.site import describe_pulled
+from kvmha.policy.values.units import DAY_S, HOUR_S
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import site_records
 from kvmha.tools.pacemaker.cib_names import CIB_FILE

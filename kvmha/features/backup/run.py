@@ -7,7 +7,6 @@ import functools
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 
-from kvmha import system_log
 from kvmha.actions.backup_store.catalog import find_backups
 from kvmha.actions.backup_store.cluster_files import make_files
 from kvmha.actions.backup_store.repository import open_repository, refuse_missing_programs
@@ -19,13 +18,13 @@ from kvmha.actions.guest_data.stopped_disks import open_stopped_view
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.backup.backup_job import URI, Base, open_running_view
 from kvmha.features.backup.peer_backup import CHECKPOINT, back_up_by_peer
-from kvmha.host import Host
+from kvmha.host import Host, system_log
 from kvmha.nodes import own_name
-from kvmha.policy.backup_plan import BackupSettings, GuestBackupSettings
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.stored_backups import Backup
-from kvmha.policy.units import MIB
+from kvmha.policy.backups.backup_plan import BackupSettings, GuestBackupSettings
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.values.units import MIB
 from kvmha.tools.pacemaker.cib import Document, stopped_backups
 
 OpenView = AbstractContextManager[tuple[GuestView, Callable[..., None]]]

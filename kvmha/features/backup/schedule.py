@@ -22,11 +22,11 @@ from kvmha.features.backup.run import check_guest
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.lock import HeldError
-from kvmha.policy import backup_plan
-from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.claims import READ, ClaimKind
-from kvmha.policy.cluster_snapshot import Resource
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.backups.backup_plan import BackupSettings, ClusterBackups
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.cluster.claims import READ, ClaimKind
+from kvmha.policy.cluster.cluster_snapshot import Resource
 from kvmha.record import Record
 
 MakeBackup = Callable[[Host, BackupSettings, str], BackupRecord]

@@ -15,7 +15,7 @@ from kvmha.features.backup.maintenance import MaintenanceProblem
 from kvmha.features.backup.proof_schedule import ProofOutcome
 from kvmha.features.backup.schedule import BackupOutcome
 from kvmha.host import CommandError, Host
-from kvmha.policy import backup_plan, backup_upkeep
+from kvmha.policy.backups import backup_plan, backup_upkeep
 from kvmha.tools.systemd import timer_rest
 
 ORDER = schedule.RunOrder(make=run.back_up_guest, is_by_timer=True)

@@ -14,9 +14,9 @@ from kvmha.cluster.downtime.drill_records import Breach
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
 from kvmha.nodes.observer_streams import ObserverStreams
-from kvmha.policy.cluster_snapshot import REDUCED
-from kvmha.policy.duplicates import Duplicate, DuplicateFinder
-from kvmha.policy.formats import format_list
+from kvmha.policy.cluster.cluster_snapshot import REDUCED
+from kvmha.policy.drills.duplicates import Duplicate, DuplicateFinder
+from kvmha.policy.values.formats import format_list
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import node_status
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus

@@ -34,8 +34,8 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.nodes.calls import CallError, refuse_old_nodes
 from kvmha.policy import migration_prediction
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.drill_gates import Gate
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.drills.drill_gates import Gate
 from kvmha.remedy import about
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import statistics
 from collections.abc import Sequence
 
 from kvmha.cluster.downtime.drill_records import BROKEN, PASSED, Outcome
-from kvmha.policy.failover_timeline import ANSWERS, FENCED, FENCING_ASKED, LOST, STARTED
+from kvmha.policy.recovery.failover_timeline import ANSWERS, FENCED, FENCING_ASKED, LOST, STARTED
 from kvmha.record import Record
 
 COMPARED_DRILLS = 10

@@ -25,7 +25,7 @@ from kvmha.features.drill import cluster_watch
 from kvmha.host import CommandError, Host
 from kvmha.nodes import journals
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import failover_timeline as timeline
+from kvmha.policy.recovery import failover_timeline as timeline
 from kvmha.record import Record
 from kvmha.tools.network.service_clients import Clients
 from kvmha.tools.pacemaker import crm_mon

@@ -25,8 +25,8 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import calls, own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call, Nothing
-from kvmha.policy.drill_gates import PLACE
-from kvmha.policy.fencing_proof import FencePath, FenceTrial
+from kvmha.policy.drills.drill_gates import PLACE
+from kvmha.policy.fencing.fencing_proof import FencePath, FenceTrial
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.pacemaker.pacemaker_errors import no_answer_error

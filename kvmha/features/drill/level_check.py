@@ -19,9 +19,9 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import calls
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.nodes.calls import Call, Nothing
-from kvmha.policy import fencing_levels, fencing_proof, level_proofs
-from kvmha.policy.cluster_snapshot import NodeFenceDevice
-from kvmha.policy.level_tests import BEGUN, FAILED, PASSED, LevelTest
+from kvmha.policy.cluster.cluster_snapshot import NodeFenceDevice
+from kvmha.policy.fencing import fencing_levels, fencing_proof, level_proofs
+from kvmha.policy.fencing.level_tests import BEGUN, FAILED, PASSED, LevelTest
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.systemd import systemctl
 

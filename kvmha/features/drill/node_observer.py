@@ -15,11 +15,11 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import lock
 from kvmha.nodes.calls import Call, Nothing
 from kvmha.nodes.readiness import READINESS, NodeReadiness
-from kvmha.policy import disk_places
-from kvmha.policy.claims import READ
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.network_links import normalize_address
-from kvmha.policy.replica import Replica, dual_primary_mark
+from kvmha.policy.cluster.claims import READ
+from kvmha.policy.disks import disk_places
+from kvmha.policy.drbd.replica import Replica, dual_primary_mark
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.networks.network_links import normalize_address
 from kvmha.record import Record
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.storage.disks import find_written_disks

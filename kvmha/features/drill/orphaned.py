@@ -18,7 +18,7 @@ from kvmha.host import SIGTERM, CommandError, Host
 from kvmha.nodes import calls, lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call, Nothing
-from kvmha.policy.formats import format_age
+from kvmha.policy.values.formats import format_age
 from kvmha.remedy import advise
 from kvmha.store.files import DRILL_UNDER_WAY
 from kvmha.tools.linux import processes

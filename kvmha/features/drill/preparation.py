@@ -18,9 +18,9 @@ from kvmha.features.drill.context import DrillInputs
 from kvmha.features.drill.request import DrillRequest
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import drill_gates
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.drill_gates import Gate
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.drills import drill_gates
+from kvmha.policy.drills.drill_gates import Gate
 from kvmha.record import Record
 from kvmha.tools.network import service_clients
 from kvmha.tools.pacemaker import cib as cib_reader

@@ -9,7 +9,7 @@ from kvmha.cluster.html import charts
 from kvmha.cluster.html.charts import Span
 from kvmha.cluster.html.rendering import render
 from kvmha.features.drill import catalogue, drill_statistics
-from kvmha.policy import failover_timeline
+from kvmha.policy.recovery import failover_timeline
 from kvmha.record import Record
 
 

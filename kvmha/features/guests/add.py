@@ -21,7 +21,7 @@ from kvmha.features.guests import overview, takeover
 from kvmha.features.guests.takeover import Takeover
 from kvmha.host import Host
 from kvmha.nodes import own_name
-from kvmha.policy.claims import CONTROL
+from kvmha.policy.cluster.claims import CONTROL
 from kvmha.record import Record
 from kvmha.remedy import about, advise, join
 from kvmha.tools.domain import graphics_passwords

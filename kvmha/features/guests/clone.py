@@ -18,7 +18,7 @@ from kvmha.features.guests.seed import FIELDS, Seed
 from kvmha.features.guests.update_definition import set_sizes
 from kvmha.firmware import paths
 from kvmha.host import CommandError, CommandMissing, Host
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.disks.pools import PoolDisk
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools import openssl

@@ -21,8 +21,8 @@ from kvmha.features.guests import new_disk
 from kvmha.features.guests.clone_origin import Origin
 from kvmha.host import CommandError
 from kvmha.host.interruption import Undisturbed
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.units import GIB
+from kvmha.policy.values.formats import format_bytes
+from kvmha.policy.values.units import GIB
 from kvmha.remedy import about, advise
 from kvmha.storage import copier, layers
 from kvmha.storage.copier import DiskImage

@@ -20,7 +20,7 @@ from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.host.interruption import Interruptible
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.nodes.calls import Call, CallError, Nothing, refuse_old_nodes
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.resources.virtual_domain import started_domains

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from kvmha.actions.admission.author import find_author
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy.formats import format_duration
+from kvmha.policy.values.formats import format_duration
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.store.file_row import File

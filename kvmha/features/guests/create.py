@@ -28,8 +28,8 @@ from kvmha.features.guests.seed import Seed
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.host import CommandError, Host
-from kvmha.policy import boot_choice
-from kvmha.policy.boot_choice import Choice, DiskContent
+from kvmha.policy.imports import boot_choice
+from kvmha.policy.imports.boot_choice import Choice, DiskContent
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.copier import DiskImage, copy_disk
 from kvmha.store.files import GUEST_FILES

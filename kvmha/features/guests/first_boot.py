@@ -19,7 +19,7 @@ from kvmha.actions.admission.libvirt_access import LIBVIRT_URI
 from kvmha.cluster.description.yaml_reader import MERGE
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, Host
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.remedy import about, advise
 from kvmha.store.files import SEEDS
 from kvmha.tools.guest_images import xorriso

@@ -13,8 +13,8 @@ from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.policy.claims import CONTROL
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.cluster.claims import CONTROL
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import addresses, disk_elements, error_policy
 from kvmha.tools.libvirt import LibvirtError

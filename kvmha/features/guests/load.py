@@ -15,7 +15,7 @@ from kvmha.cluster.state.guest_identity import effective_params
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import Host
-from kvmha.policy.guest_load import GuestCounters, GuestLoad, compute_load
+from kvmha.policy.guests.guest_load import GuestCounters, GuestLoad, compute_load
 from kvmha.remedy import about, advise
 from kvmha.tools.libvirt import import_binding
 from kvmha.tools.libvirt.statistics import DomainStatistics, StatisticsReader

@@ -15,7 +15,7 @@ from kvmha.cluster.description.guest_sizes import drbd_resource
 from kvmha.errors import UserError, cannot_read, no_such
 from kvmha.features.guests.new_guest import NewGuest
 from kvmha.host import CommandError, Host
-from kvmha.policy.units import GIB
+from kvmha.policy.values.units import GIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.storage import guest_user, layers

@@ -10,7 +10,7 @@ from kvmha.actions.guest_config.guest_fields import split_arguments
 from kvmha.actions.guest_config.machine_fields import EXPECTED, not_valid, parse_memory, parse_vcpus
 from kvmha.errors import UserError
 from kvmha.features.guests import first_login, seed
-from kvmha.policy import units
+from kvmha.policy.values import units
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 

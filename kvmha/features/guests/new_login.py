@@ -22,7 +22,7 @@ from kvmha.actions.guest_data import overwritten_disks
 from kvmha.errors import UserError
 from kvmha.features.guests.seed import Seed, format_settings
 from kvmha.host import CommandMissing, Host
-from kvmha.policy import unfinished_work
+from kvmha.policy.cluster import unfinished_work
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers
 from kvmha.tools.domain.disks import Disk, parse_hard_disks

@@ -17,7 +17,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.features.guests.live_guest import NO_FREE_SLOT, LiveGuest, claim_devices
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import vlan_bridges
+from kvmha.policy.networks import vlan_bridges
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import addresses, find_attribute, interfaces

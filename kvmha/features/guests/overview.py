@@ -15,8 +15,8 @@ from kvmha.cluster.state.cluster_source import read_text_file
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.guests.run_states import gather_run_states
 from kvmha.host import Host
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.run_state import RunState
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.guests.run_state import RunState
 from kvmha.record import Record
 from kvmha.tools import libvirt
 from kvmha.tools.domain import graphics_passwords, next_start

@@ -16,8 +16,8 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.guests.run_states import gather_run_states
 from kvmha.host import CommandError, Host
-from kvmha.policy import guest_state, run_state
-from kvmha.policy.claims import CONTROL
+from kvmha.policy.cluster.claims import CONTROL
+from kvmha.policy.guests import guest_state, run_state
 from kvmha.record import Record
 from kvmha.remedy import about, advise, parse_subject
 from kvmha.tools.libvirt.disk_changes import SWITCH_URI

@@ -31,9 +31,9 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.host.interruption import Undisturbed
 from kvmha.nodes.lock import HeldError
-from kvmha.policy.claims import CONTROL, MIGRATE, STOP, ClaimKind
-from kvmha.policy.cluster_snapshot import Resource
-from kvmha.policy.holds import RESTART
+from kvmha.policy.cluster.claims import CONTROL, MIGRATE, STOP, ClaimKind
+from kvmha.policy.cluster.cluster_snapshot import Resource
+from kvmha.policy.cluster.holds import RESTART
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.storage import left_disks

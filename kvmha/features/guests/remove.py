@@ -22,9 +22,9 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.guests import overview
 from kvmha.host import Host
-from kvmha.policy.holds import EXCLUSION
-from kvmha.policy.pool_users import is_named
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.cluster.holds import EXCLUSION
+from kvmha.policy.disks.pool_users import is_named
+from kvmha.policy.disks.pools import PoolDisk
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.blocks import ANSWERED, FIRMWARE

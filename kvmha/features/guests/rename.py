@@ -23,8 +23,8 @@ from kvmha.errors import UserError
 from kvmha.firmware.paths import NVRAM, find_local_paths, parse_paths
 from kvmha.firmware.state import GuestFirmware
 from kvmha.host import Host
-from kvmha.policy import firmware_copies
-from kvmha.policy.unfinished_work import RENAME
+from kvmha.policy.cluster.unfinished_work import RENAME
+from kvmha.policy.guests import firmware_copies
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.store.attributes import RUNNING_BACKUP

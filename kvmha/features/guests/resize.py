@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Mapping
 from kvmha.actions.admission import libvirt_access
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.host import CommandError, Host
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.domain.sizes import Room, parse_room
 from kvmha.tools.libvirt import resize
 

@@ -8,9 +8,9 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.node_domains import NodeDomains
 from kvmha.cluster.state.resources import find_failed_migrations
 from kvmha.host import CommandError, Host
-from kvmha.policy import run_state
-from kvmha.policy.cluster_snapshot import REDUCED
-from kvmha.policy.run_state import RunState
+from kvmha.policy.cluster.cluster_snapshot import REDUCED
+from kvmha.policy.guests import run_state
+from kvmha.policy.guests.run_state import RunState
 from kvmha.tools.pacemaker.cib import guest_order, node_status
 
 

@@ -12,7 +12,7 @@ from kvmha.errors import UserError
 from kvmha.features.guests.undo import list_revisions
 from kvmha.features.guests.update_definition import Update, store_definition
 from kvmha.host import Host
-from kvmha.policy.claims import CONTROL
+from kvmha.policy.cluster.claims import CONTROL
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import differences
 from kvmha.tools.libvirt.definitions import KeptDomain

@@ -13,7 +13,7 @@ from kvmha.errors import UserError
 from kvmha.features.guests import overview
 from kvmha.features.guests.update_definition import Update, store_definition
 from kvmha.host import Host
-from kvmha.policy.claims import CONTROL
+from kvmha.policy.cluster.claims import CONTROL
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.storage import definition_copies

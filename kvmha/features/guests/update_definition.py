@@ -18,7 +18,7 @@ from kvmha.errors import UNCHANGED, UserError
 from kvmha.features.guests import new_login, overview, resize
 from kvmha.features.guests.overview import GuestOverview
 from kvmha.host import Host
-from kvmha.policy.claims import CONTROL
+from kvmha.policy.cluster.claims import CONTROL
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.files import GUEST_FILES

@@ -23,12 +23,22 @@ from kvmha.features.imports.processor_fit import fit_processor
 from kvmha.features.imports.sources import Source
 from kvmha.firmware.paths import NVRAM
 from kvmha.host import CommandError, Host
-from kvmha.policy import boot_choice, vmware_devices
-from kvmha.policy.backup_records import ProofRecord
-from kvmha.policy.boot_choice import BIOS, NETWORK, NOTHING, UEFI, BootChoice, CardOrder, Choice, DiskContent, EfiLoader
-from kvmha.policy.foreign_machine import Machine, SourceError, not_valid, printable
-from kvmha.policy.secret_names import hide_logins
-from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
+from kvmha.policy.backups.backup_records import ProofRecord
+from kvmha.policy.cluster.secret_names import hide_logins
+from kvmha.policy.imports import boot_choice, vmware_devices
+from kvmha.policy.imports.boot_choice import (
+    BIOS,
+    NETWORK,
+    NOTHING,
+    UEFI,
+    BootChoice,
+    CardOrder,
+    Choice,
+    DiskContent,
+    EfiLoader,
+)
+from kvmha.policy.imports.foreign_machine import Machine, SourceError, not_valid, printable
+from kvmha.policy.imports.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import imported_definition, new_machine

@@ -23,10 +23,10 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.imports import source_disks
 from kvmha.features.imports.source_disks import SourceDisk
 from kvmha.host import CommandError, Host, ending_with_us
-from kvmha.policy.foreign_machine import printable
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.pools import FULL_PERCENT, MADE, MAKING, PoolDisk
-from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO
+from kvmha.policy.disks.pools import FULL_PERCENT, MADE, MAKING, PoolDisk
+from kvmha.policy.imports.foreign_machine import printable
+from kvmha.policy.imports.vmware_devices import AS_IS, EMULATED, VIRTIO
+from kvmha.policy.values.formats import format_bytes
 from kvmha.storage import copier, layers
 from kvmha.tools.domain import new_machine
 from kvmha.tools.domain.disks import read_disk

@@ -9,8 +9,8 @@ from kvmha.actions.admission import definition, libvirt_access
 from kvmha.actions.guest_config import guest_ports, guest_processor
 from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.host import Host
-from kvmha.policy.foreign_machine import Card, Machine, SourceError, connect_cards
-from kvmha.policy.offered_devices import fit_devices
+from kvmha.policy.imports.foreign_machine import Card, Machine, SourceError, connect_cards
+from kvmha.policy.imports.offered_devices import fit_devices
 from kvmha.tools.domain import imported_definition, new_machine
 from kvmha.tools.libvirt import LibvirtError, LibvirtUnreachable
 from kvmha.tools.network import bridges, guest_networks

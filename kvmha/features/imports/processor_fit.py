@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from kvmha.actions.guest_config.guest_processor import OF_NEW_GUEST, GuestNodes
-from kvmha.policy import cluster_processor
-from kvmha.policy.cluster_processor import describe_cpu, describe_lacks
-from kvmha.policy.foreign_machine import Machine
+from kvmha.policy.hosts import cluster_processor
+from kvmha.policy.hosts.cluster_processor import describe_cpu, describe_lacks
+from kvmha.policy.imports.foreign_machine import Machine
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.imported_definition import name_machine_type
 from kvmha.tools.domain.processor import parse_cpu, set_cpu

@@ -14,8 +14,8 @@ from kvmha.actions.images import examination
 from kvmha.actions.images.examination import HEAD, about, run_tool
 from kvmha.features.imports.source_files import Folder, SourceFile
 from kvmha.host import Host
-from kvmha.policy.foreign_machine import SourceError
-from kvmha.policy.formats import format_bytes
+from kvmha.policy.imports.foreign_machine import SourceError
+from kvmha.policy.values.formats import format_bytes
 from kvmha.record import Record
 from kvmha.storage.copier import Piece
 from kvmha.tools.qemu import qemu_block, qemu_img

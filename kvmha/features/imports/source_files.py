@@ -22,8 +22,8 @@ from typing import IO, Any
 
 from kvmha.host import CommandError, Host, ending_with_us
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
-from kvmha.policy.foreign_machine import SourceError
-from kvmha.policy.formats import format_bytes
+from kvmha.policy.imports.foreign_machine import SourceError
+from kvmha.policy.values.formats import format_bytes
 from kvmha.record import Record
 from kvmha.remedy import with_remedy
 from kvmha.store.files import IMPORT_SOCKETS

@@ -16,8 +16,8 @@ from kvmha.features.imports import source_disks, source_files
 from kvmha.features.imports.source_disks import SourceDisk
 from kvmha.features.imports.source_files import Archive, Folder, LocalFolder, OtherHost, RemoteFolder, SourceFile
 from kvmha.host import Host
-from kvmha.policy.foreign_machine import Drive, Machine, SourceError, parse_boolean, with_targets
-from kvmha.policy.formats import format_bytes, format_list
+from kvmha.policy.imports.foreign_machine import Drive, Machine, SourceError, parse_boolean, with_targets
+from kvmha.policy.values.formats import format_bytes, format_list
 from kvmha.tools.proxmox import commands, conf_file, guest_conf
 from kvmha.tools.vmware import ovf, vmx
 

@@ -9,8 +9,8 @@ from kvmha.actions.sandbox import copy_group
 from kvmha.actions.sandbox.copy_group import TRY, CopyGroup, GuestCopy
 from kvmha.actions.sandbox.copy_watch import CopyWatch
 from kvmha.features.imports.imported_disks import ImportedGuest
-from kvmha.policy.backup_records import ProofRecord
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.backup_records import ProofRecord
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.qemu import qemu_nbd
 

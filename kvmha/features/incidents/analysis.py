@@ -10,10 +10,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from kvmha.cluster.downtime import outage_history
 from kvmha.cluster.downtime.drill_records import BEGINS, Recovery
 from kvmha.features.incidents.store import IncidentMoment
-from kvmha.policy import action_times, protection, recovery_savings, stopped_resources
-from kvmha.policy.cluster_snapshot import ADDRESS, GUEST, ClusterSnapshot, Resource
-from kvmha.policy.formats import format_count, format_first, format_list
+from kvmha.policy import protection
+from kvmha.policy.cluster import action_times, stopped_resources
+from kvmha.policy.cluster.cluster_snapshot import ADDRESS, GUEST, ClusterSnapshot, Resource
+from kvmha.policy.recovery import recovery_savings
 from kvmha.policy.timing import exact_time
+from kvmha.policy.values.formats import format_count, format_first, format_list
 from kvmha.record import Record
 from kvmha.tools.systemd import cluster_log
 from kvmha.tools.systemd.cluster_log import ClusterEvent, LogLine

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from kvmha import dates
 from kvmha.cluster.downtime.drill_records import Recovery
 from kvmha.cluster.html import charts
 from kvmha.cluster.html.rendering import render
 from kvmha.features.incidents.store import Incident
-from kvmha.policy.formats import format_seconds
+from kvmha.host import dates
+from kvmha.policy.values.formats import format_seconds
 
 UNTIL = "Counted until it runs; the time in which a guest boots is not included."
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable
 
-from kvmha import alert, dates
+from kvmha import alert
 from kvmha.actions.status.cluster_status import gather_status
 from kvmha.alert import Alert
 from kvmha.cluster.state import cluster_source, fence_trials
@@ -19,11 +19,11 @@ from kvmha.errors import UserError
 from kvmha.features.incidents import analysis, page, store
 from kvmha.features.incidents.analysis import Evidence
 from kvmha.features.incidents.store import Incident
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError, Host, dates
 from kvmha.nodes import journals, own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call, Nothing
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection import WELL
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.files import INCIDENTS_LOCK

@@ -7,8 +7,8 @@ from collections.abc import Callable
 from kvmha.features.metrics.samples import Samples
 from kvmha.host import CommandFailed, Host
 from kvmha.nodes import own_name
-from kvmha.policy.cluster_snapshot import INFINITY, parse_score
-from kvmha.policy.secret_names import is_secret
+from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
+from kvmha.policy.cluster.secret_names import is_secret
 from kvmha.resources.drbd import split_brain_mark
 from kvmha.tools.corosync import corosync_cfgtool, corosync_quorumtool
 from kvmha.tools.corosync.corosync_cfgtool import LinkStatus

@@ -9,11 +9,12 @@ from collections.abc import Iterable
 from kvmha.cluster.downtime import drill_store, outage_history
 from kvmha.features.metrics.samples import Samples
 from kvmha.host import CommandError, Host
-from kvmha.policy.histogram import OUTAGE_BOUNDS_S, make_histogram
 from kvmha.policy.migration_prediction import RESULTS
-from kvmha.policy.recovery_objectives import MeasuredRecovery
-from kvmha.resources.virtual_domain import migration_checks, migration_totals, started_domains
-from kvmha.resources.virtual_domain.migration_totals import MigrationTotals
+from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery
+from kvmha.policy.values.histogram import OUTAGE_BOUNDS_S, make_histogram
+from kvmha.resources.virtual_domain import started_domains
+from kvmha.resources.virtual_domain.migration import migration_checks, migration_totals
+from kvmha.resources.virtual_domain.migration.migration_totals import MigrationTotals
 from kvmha.store.files import OUTAGES
 from kvmha.tools.libvirt import STATES, LibvirtSilent
 from kvmha.tools.libvirt.statistics import DomainStatistics, StatisticsReader

@@ -11,22 +11,18 @@ from kvmha.features.metrics.cluster_collectors import add_constraints
 from kvmha.features.metrics.samples import Samples
 from kvmha.features.metrics.site_collector import add_site
 from kvmha.host import Host
-from kvmha.policy import (
-    backup_plan,
-    backup_upkeep,
-    fencing_proof,
-    placement,
-    recovery_objectives,
-    run_state,
-    server_room_losses,
-    stopped_resources,
-)
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy import placement
+from kvmha.policy.backups import backup_plan, backup_upkeep
+from kvmha.policy.cluster import stopped_resources
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.fencing import fencing_proof
+from kvmha.policy.guests import run_state
 from kvmha.policy.placement import PlacementCluster
 from kvmha.policy.placement.host_fit import MEMORY
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL, ProtectionStatus
-from kvmha.policy.recovery_objectives import MeasuredRecovery
-from kvmha.policy.units import MIB
+from kvmha.policy.recovery import recovery_objectives, server_room_losses
+from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery
+from kvmha.policy.values.units import MIB
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_process

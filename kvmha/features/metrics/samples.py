@@ -9,7 +9,7 @@ from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 
 from kvmha.features.metrics.table import BY_NAME, COUNTER, HISTOGRAM
-from kvmha.policy.histogram import Histogram
+from kvmha.policy.values.histogram import Histogram
 
 Values = dict[tuple[str, ...], Union[float, Histogram]]
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from kvmha.actions.status import second_site
 from kvmha.features.metrics.samples import Samples
 from kvmha.host import Host
-from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING
-from kvmha.policy.site_status import SiteStatus
+from kvmha.policy.sites.site import REPLICA, RETURNING, TAKEN, TAKING
+from kvmha.policy.sites.site_status import SiteStatus
 
 
 def collect_machine(host: Host, samples: Samples) -> None:

@@ -28,13 +28,14 @@ from kvmha.host import Host
 from kvmha.nodes import lock
 from kvmha.nodes.parallel import run_parallel
 from kvmha.nodes.readiness import query_readiness
-from kvmha.policy import balance, update_run
-from kvmha.policy.balance import Move, NodeLoad, RunningGuest, Situation
-from kvmha.policy.claims import MIGRATE
-from kvmha.policy.cluster_snapshot import parse_score
-from kvmha.policy.formats import format_duration
-from kvmha.policy.guest_performance import PerformanceCounters, measure_performance
+from kvmha.policy.cluster.claims import MIGRATE
+from kvmha.policy.cluster.cluster_snapshot import parse_score
+from kvmha.policy.maintenance import update_run
+from kvmha.policy.migration import balance
+from kvmha.policy.migration.balance import Move, NodeLoad, RunningGuest, Situation
+from kvmha.policy.migration.guest_performance import PerformanceCounters, measure_performance
 from kvmha.policy.migration_preflight import BACKUP
+from kvmha.policy.values.formats import format_duration
 from kvmha.remedy import advise, join, with_remedy, without_subject
 from kvmha.store.blocks import BALANCE
 from kvmha.store.decoding import list_of

@@ -9,13 +9,14 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.ocf.spec import parse_params
-from kvmha.policy import guest_state
-from kvmha.policy.cluster_snapshot import INFINITY, parse_score
-from kvmha.policy.formats import format_list
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
+from kvmha.policy.guests import guest_state
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.policy.migration_preflight import PAUSED_FOR_ROOM
+from kvmha.policy.values.formats import format_list
 from kvmha.remedy import about, advise
-from kvmha.resources.virtual_domain import definition, migration_parameters
+from kvmha.resources.virtual_domain import definition
+from kvmha.resources.virtual_domain.migration import migration_parameters
 from kvmha.resources.virtual_domain.params import PARAMS
 from kvmha.store.blocks import DEFINITIONS
 from kvmha.tools.domain import DomainXmlError, parse_identity

@@ -11,18 +11,17 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 
-from kvmha import dates
 from kvmha.actions.command_frame import guest_watch
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration.context import GuestResource, MigrationContext
-from kvmha.host import CommandError
+from kvmha.host import CommandError, dates
 from kvmha.host.interruption import Interruptible
-from kvmha.policy.disk_copy_plan import DiskCopyPlan, DiskFile
-from kvmha.policy.formats import format_bytes
+from kvmha.policy.migration.disk_copy_plan import DiskCopyPlan, DiskFile
+from kvmha.policy.values.formats import format_bytes
 from kvmha.remedy import about, advise
-from kvmha.resources.virtual_domain import disk_copy_state
-from kvmha.resources.virtual_domain.disk_copy_state import DiskCopyState
+from kvmha.resources.virtual_domain.migration import disk_copy_state
+from kvmha.resources.virtual_domain.migration.disk_copy_state import DiskCopyState
 from kvmha.tools.libvirt import CopyCancelled, CopyResult, LibvirtError
 from kvmha.tools.linux import stat
 from kvmha.tools.pacemaker import cib, crm_resource, node_clocks

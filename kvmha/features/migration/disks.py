@@ -14,10 +14,11 @@ from kvmha.cluster.state.resources import replica_scores
 from kvmha.errors import UserError
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.host import CommandError, CommandTimeout, Host
-from kvmha.policy import disk_copy_plan, disk_places
-from kvmha.policy.cluster_snapshot import ReplicaScore
-from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskCopyPlan, DiskFile
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.cluster.cluster_snapshot import ReplicaScore
+from kvmha.policy.disks import disk_places
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.migration import disk_copy_plan
+from kvmha.policy.migration.disk_copy_plan import DiskCopyContext, DiskCopyPlan, DiskFile
 from kvmha.policy.migration_preflight import DrbdDisk
 from kvmha.remedy import about
 from kvmha.storage.disks import find_disks

@@ -6,7 +6,6 @@ import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from kvmha import running_command
 from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.command_frame.progress import say_nothing
@@ -24,14 +23,14 @@ from kvmha.features.migration.pacemaker_move import PacemakerMove
 from kvmha.features.migration.prediction import measure_dirty_rates, predict_for_guest
 from kvmha.features.migration.preflight import gather_preflight
 from kvmha.features.migration.supervision import Reporter, abort_moves, clean_up, forget_migrations, wait_for_moves
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError, Host, running_command
 from kvmha.host.interruption import Interruptible, Undisturbed
-from kvmha.policy import drain_plan, migration_devices
-from kvmha.policy.claims import CHANGE, CONTROL, DRAIN
-from kvmha.policy.drain_plan import DrainGuest, DrainPlan, DrainTarget
+from kvmha.policy.cluster.claims import CHANGE, CONTROL, DRAIN
+from kvmha.policy.drbd.replica import INCONSISTENT, Replica
+from kvmha.policy.migration import drain_plan, migration_devices
+from kvmha.policy.migration.drain_plan import DrainGuest, DrainPlan, DrainTarget
 from kvmha.policy.migration_prediction import MigrationPrediction
 from kvmha.policy.migration_preflight import PreflightContext, judge_migration
-from kvmha.policy.replica import INCONSISTENT, Replica
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store import decision_journal

@@ -5,9 +5,9 @@ from __future__ import annotations
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.migration.pacemaker_move import PacemakerMove
 from kvmha.host import CommandError
-from kvmha.policy import guest_performance
-from kvmha.policy.secret_names import hide_addresses
-from kvmha.policy.service_check import is_address, select_probes
+from kvmha.policy.cluster.secret_names import hide_addresses
+from kvmha.policy.guests.service_check import is_address, select_probes
+from kvmha.policy.migration import guest_performance
 from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.tools.domain import has_connected_agent
 from kvmha.tools.libvirt import LibvirtError

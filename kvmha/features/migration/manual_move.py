@@ -21,7 +21,7 @@ from kvmha.features.migration.migrate import (
 )
 from kvmha.features.migration.supervision import Reporter
 from kvmha.host import Host
-from kvmha.policy.claims import MIGRATE
+from kvmha.policy.cluster.claims import MIGRATE
 from kvmha.policy.migration_prediction import MigrationPrediction
 from kvmha.record import Record
 from kvmha.remedy import about, advise

@@ -15,8 +15,9 @@ from kvmha.features.migration.prediction import measure_dirty_mib_s, predict_for
 from kvmha.features.migration.preflight import choose_target
 from kvmha.features.migration.supervision import Reporter, run_move
 from kvmha.host.interruption import Undisturbed
-from kvmha.policy import migration_devices, migration_preflight
-from kvmha.policy.disk_copy_plan import DiskCopyPlan
+from kvmha.policy import migration_preflight
+from kvmha.policy.migration import migration_devices
+from kvmha.policy.migration.disk_copy_plan import DiskCopyPlan
 from kvmha.policy.migration_prediction import MigrationPrediction
 from kvmha.policy.migration_preflight import Preflight, PreflightContext
 from kvmha.record import Record

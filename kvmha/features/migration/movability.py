@@ -7,8 +7,8 @@ from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.migration.prediction import measure_dirty_rates, predict_for_guest
 from kvmha.features.migration.preflight import gather_preflight, record_preflight
 from kvmha.host import Host
-from kvmha.policy import migration_devices
-from kvmha.policy.migration_devices import MigrationReason
+from kvmha.policy.migration import migration_devices
+from kvmha.policy.migration.migration_devices import MigrationReason
 from kvmha.policy.migration_prediction import MigrationPrediction
 from kvmha.policy.migration_preflight import Preflight, judge_migration
 from kvmha.remedy import about

@@ -15,14 +15,15 @@ from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.record import Record
 from kvmha.remedy import parse_subject, without_subject
-from kvmha.resources.virtual_domain import migration_history, started_domains
+from kvmha.resources.virtual_domain import started_domains
+from kvmha.resources.virtual_domain.migration import migration_history
 from kvmha.tools.libvirt import Libvirt, LibvirtError, Progress
 from kvmha.tools.pacemaker import cib, node_clocks, probes
 from kvmha.tools.pacemaker.cib import Element, disk_records, move_constraint, node_status, stale_history
 
 if TYPE_CHECKING:
     from kvmha.features.migration.context import GuestResource, MigrationContext
-    from kvmha.policy.guest import StateReason
+    from kvmha.policy.guests.guest import StateReason
 
 
 MoveState = Literal["waiting", "moving", "moved", "stayed", "restarted", "nowhere", "late"]

@@ -6,8 +6,8 @@ from kvmha.features.migration.context import GuestResource
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import migration_prediction
-from kvmha.policy.migration_path import MigrationPath
-from kvmha.resources.virtual_domain import migration_history, migration_parameters
+from kvmha.policy.migration.migration_path import MigrationPath
+from kvmha.resources.virtual_domain.migration import migration_history, migration_parameters
 from kvmha.tools import openssl
 from kvmha.tools.corosync import detour
 from kvmha.tools.libvirt import LibvirtError

@@ -10,10 +10,10 @@ from kvmha.features.migration.context import GuestResource
 from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import migration_prediction
-from kvmha.policy.migration_path import MigrationPath
+from kvmha.policy.migration.migration_path import MigrationPath
 from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S, MigrationPrediction, PastMigration
-from kvmha.resources.virtual_domain import migration_history, migration_parameters
-from kvmha.resources.virtual_domain.migration_history import touched_memory_mib
+from kvmha.resources.virtual_domain.migration import migration_history, migration_parameters
+from kvmha.resources.virtual_domain.migration.migration_history import touched_memory_mib
 from kvmha.store import decision_journal
 
 

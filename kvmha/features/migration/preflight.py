@@ -13,8 +13,10 @@ from kvmha.errors import UserError
 from kvmha.features.migration import disks, path_check, placement_check
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.host import CommandError, Host
-from kvmha.policy import cut_networks, manual_bans, migration_devices
-from kvmha.policy.guest_claims import ON_NODE, REMEDIES, SAME_ON_NODE
+from kvmha.policy.cluster import manual_bans
+from kvmha.policy.guests.guest_claims import ON_NODE, REMEDIES, SAME_ON_NODE
+from kvmha.policy.hosts.processors import CpuComparison
+from kvmha.policy.migration import migration_devices
 from kvmha.policy.migration_preflight import (
     LESS,
     MORE,
@@ -27,9 +29,9 @@ from kvmha.policy.migration_preflight import (
     SchedulerPlacement,
     judge_migration,
 )
-from kvmha.policy.processors import CpuComparison
+from kvmha.policy.networks import cut_networks
 from kvmha.remedy import about
-from kvmha.resources.virtual_domain import migration_parameters, target_definition
+from kvmha.resources.virtual_domain.migration import migration_parameters, target_definition
 from kvmha.store import decision_journal
 from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.domain import devices as domain_devices

@@ -22,8 +22,8 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.members import read_node_names
-from kvmha.policy import cold_start
-from kvmha.policy.fencing_proof import ON
+from kvmha.policy.fencing.fencing_proof import ON
+from kvmha.policy.maintenance import cold_start
 from kvmha.store.files import COLD_START, SHUTDOWN_REQUEST
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_cpgtool

@@ -31,10 +31,11 @@ from kvmha.features.power.missing_nodes import ClusterNodes, NoDeviceAnswers
 from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.nodes import lock
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
-from kvmha.policy import cold_start, stopped_resources
-from kvmha.policy.cluster_snapshot import FENCING, ClusterSnapshot
-from kvmha.policy.data_loss import DataLoss
-from kvmha.policy.fencing_proof import OFF, ON
+from kvmha.policy.cluster import stopped_resources
+from kvmha.policy.cluster.cluster_snapshot import FENCING, ClusterSnapshot
+from kvmha.policy.drbd.data_loss import DataLoss
+from kvmha.policy.fencing.fencing_proof import OFF, ON
+from kvmha.policy.maintenance import cold_start
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.resources.drbd import late_resume

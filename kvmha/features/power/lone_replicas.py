@@ -13,9 +13,9 @@ from kvmha.host import Host
 from kvmha.nodes import calls
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.nodes.calls import Call, OldNodeError
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.cold_start import was_left_equal, without_command
-from kvmha.policy.data_loss import DataLoss
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.drbd.data_loss import DataLoss
+from kvmha.policy.maintenance.cold_start import was_left_equal, without_command
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.resources.drbd import cluster_nodes, local_replica, peer_data_store

@@ -11,8 +11,8 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.members import read_node_names
-from kvmha.policy.fencing_levels import UNKNOWN
-from kvmha.policy.fencing_proof import OFF, ON
+from kvmha.policy.fencing.fencing_levels import UNKNOWN
+from kvmha.policy.fencing.fencing_proof import OFF, ON
 from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.corosync.corosync_quorumtool import Votes

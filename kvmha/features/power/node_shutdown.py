@@ -24,9 +24,9 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import calls
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Nothing
-from kvmha.policy.package_updates import INSTALL_UNIT
-from kvmha.policy.replica import PRIMARY, Replica
-from kvmha.policy.shutdown import UpsState, cut_times, reserve_s
+from kvmha.policy.drbd.replica import PRIMARY, Replica
+from kvmha.policy.maintenance.package_updates import INSTALL_UNIT
+from kvmha.policy.maintenance.shutdown import UpsState, cut_times, reserve_s
 from kvmha.resources.drbd import held_mark, peer_data_store, replica_state
 from kvmha.resources.drbd.held_role import HeldRole
 from kvmha.store.attributes import SHUTTING_DOWN

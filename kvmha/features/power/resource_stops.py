@@ -12,7 +12,7 @@ from kvmha.features.power import shutdown
 from kvmha.features.power.other_work import start_logged
 from kvmha.features.power.shutdown import QUERY_TIMEOUT_S
 from kvmha.host import CommandError, Host
-from kvmha.policy.shutdown import Wave
+from kvmha.policy.maintenance.shutdown import Wave
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 from kvmha.tools.systemd import systemctl

@@ -21,7 +21,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call, Nothing, query_protocol
 from kvmha.nodes.members import read_node_names
 from kvmha.nodes.parallel import run_parallel
-from kvmha.policy.shutdown import Wave, can_drain, predict_seconds, stop_waves
+from kvmha.policy.maintenance.shutdown import Wave, can_drain, predict_seconds, stop_waves
 from kvmha.record import Record, plain
 from kvmha.remedy import about
 from kvmha.store.attributes import SHUTTING_DOWN

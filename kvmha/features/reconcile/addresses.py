@@ -16,7 +16,7 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
 from kvmha.nodes.lock import HeldError
-from kvmha.policy.claims import CONTROL
+from kvmha.policy.cluster.claims import CONTROL
 from kvmha.tools.domain import addresses, parse_identity
 from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.cib import Element, definition_changes

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.ocf import state_file
-from kvmha.policy import service_check
+from kvmha.policy.guests import service_check
 from kvmha.store.blocks import ANSWERED
 from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import Element, own_properties

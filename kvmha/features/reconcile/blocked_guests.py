@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile.turns import repair_each
 from kvmha.ocf import state_file
-from kvmha.policy import guest_state
+from kvmha.policy.guests import guest_state
 from kvmha.storage import full_storage
 from kvmha.storage.disks import find_written_disks
 from kvmha.tools.pacemaker import consent

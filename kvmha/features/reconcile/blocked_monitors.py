@@ -8,7 +8,7 @@ from __future__ import annotations
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile.blocked_guests import has_copy_on
 from kvmha.ocf import codes, state_file
-from kvmha.policy import guest_state
+from kvmha.policy.guests import guest_state
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_process
 

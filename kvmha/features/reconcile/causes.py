@@ -11,10 +11,11 @@ from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.state import fence_trials
 from kvmha.features.migration.context import GuestResource, MigrationContext
-from kvmha.policy import fencing_proof, guest_state
-from kvmha.policy.address_ranges import is_in_network
-from kvmha.policy.fencing_levels import NODE_LOST
-from kvmha.policy.network_links import split_zone
+from kvmha.policy.fencing import fencing_proof
+from kvmha.policy.fencing.fencing_levels import NODE_LOST
+from kvmha.policy.guests import guest_state
+from kvmha.policy.networks.address_ranges import is_in_network
+from kvmha.policy.networks.network_links import split_zone
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration
 from kvmha.tools.libvirt import LibvirtError

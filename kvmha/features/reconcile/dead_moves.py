@@ -13,9 +13,9 @@ from kvmha.actions.guest_config.blocked_guest import find_source
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.disk_copy import recover_disk_copy
-from kvmha.policy.claims import DRAIN, READ
-from kvmha.policy.holds import DISK_COPY, MOVES, RESTART
-from kvmha.policy.units import DAY_S
+from kvmha.policy.cluster.claims import DRAIN, READ
+from kvmha.policy.cluster.holds import DISK_COPY, MOVES, RESTART
+from kvmha.policy.values.units import DAY_S
 from kvmha.tools.pacemaker import consent, node_clocks
 from kvmha.tools.pacemaker.cib import Element, holds, move_constraint
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves

@@ -14,7 +14,7 @@ from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.migrate import run_migration
 from kvmha.features.migration.supervision import Reporter
 from kvmha.host import Host
-from kvmha.policy.claims import MIGRATE
+from kvmha.policy.cluster.claims import MIGRATE
 from kvmha.store import decision_journal
 from kvmha.store.files import STAYING_GUESTS
 

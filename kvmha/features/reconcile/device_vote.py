@@ -11,8 +11,8 @@ from kvmha import LACKS_DATA_MARK
 from kvmha.cluster.state.cluster_source import QUERY_TIMEOUT_S
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy import survivor
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.fencing import survivor
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 
 

@@ -14,7 +14,7 @@ from kvmha.cluster.facts import Facts
 from kvmha.cluster.state.node_domains import NodeDomains
 from kvmha.features.migration.context import MigrationContext
 from kvmha.ocf import state_file
-from kvmha.policy.run_state import LibvirtAnswers
+from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.remedy import with_remedy
 from kvmha.tools.qemu import qemu_process
 

@@ -30,9 +30,9 @@ from kvmha.features.reconcile.retries import Retries
 from kvmha.features.reconcile.turns import repair_each
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
-from kvmha.policy.claims import MIGRATE
-from kvmha.policy.holds import STAYS
-from kvmha.policy.promotion import FAILED_IN_USE
+from kvmha.policy.cluster.claims import MIGRATE
+from kvmha.policy.cluster.holds import STAYS
+from kvmha.policy.drbd.promotion import FAILED_IN_USE
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import consent, probes
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT

@@ -13,7 +13,7 @@ from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile import causes
 from kvmha.features.reconcile.retries import AGAIN_S, Retries
-from kvmha.policy.cluster_snapshot import INFINITY, parse_score
+from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
 from kvmha.tools.pacemaker import cib, consent, crm_resource, crm_simulate
 from kvmha.tools.pacemaker.cib import Document, Resource, node_status, simulated_events, target_role
 from kvmha.tools.pacemaker.crm_attribute import Attribute

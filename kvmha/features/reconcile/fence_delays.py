@@ -7,7 +7,7 @@ from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.cluster.whatif import survivor
 from kvmha.features.reconcile import device_vote
 from kvmha.host import Host
-from kvmha.policy.survivor import KEEP
+from kvmha.policy.fencing.survivor import KEEP
 from kvmha.tools.systemd import timer_rest
 
 

@@ -22,9 +22,10 @@ from kvmha.features.reconcile.blocked_guests import has_copy_on
 from kvmha.features.reconcile.room_elsewhere import read_mark, stop_replicas
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
-from kvmha.policy import guest_state, pool_state, pool_users, thin_room
-from kvmha.policy.guest import GuestState
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.disks import pool_state, pool_users, thin_room
+from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.guests import guest_state
+from kvmha.policy.guests.guest import GuestState
 from kvmha.tools.block import thin_pools
 from kvmha.tools.block.dmsetup import PoolSpace
 from kvmha.tools.block.lvm import ThinPool

@@ -13,7 +13,7 @@ import time
 from kvmha import LACKS_DATA_MARK
 from kvmha.features.reconcile.observer import STATUS_FILES, Observer
 from kvmha.host import Host
-from kvmha.policy.thin_room import KEEP_LIMIT_PERCENT
+from kvmha.policy.disks.thin_room import KEEP_LIMIT_PERCENT
 from kvmha.tools.systemd import timer_rest
 
 DESCRIPTION = "/etc/kvmha/cluster.yaml"
@@ -27,7 +27,7 @@ INVITATIONS = (
 )
 
 POOLS_RENEW_S = 290.0
-"""As in policy/pool_state.py, which is too slow to load here."""
+"""As in policy/disks/pool_state.py, which is too slow to load here."""
 
 SLOW_TIMEOUT_S = 60.0
 """For a program whose silence would count as no work."""

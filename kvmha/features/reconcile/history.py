@@ -12,7 +12,7 @@ from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile.cancelled_monitors import list_cancelled_remarks
 from kvmha.host import Host
 from kvmha.ocf import state_file
-from kvmha.policy.guest_state import CLEAN_SHUTDOWN
+from kvmha.policy.guests.guest_state import CLEAN_SHUTDOWN
 from kvmha.tools.pacemaker import cib, consent, ended_migrations, last_failures, node_clocks
 from kvmha.tools.pacemaker.cib import Document, history_marks, move_constraint, node_status, stale_history
 from kvmha.tools.pacemaker.quiet_edit import apply_when_quiet

@@ -17,7 +17,7 @@ from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile.failed_migrations import lift_blocks
 from kvmha.host import CommandError, Host
-from kvmha.policy.replica import PRIMARY, Replica
+from kvmha.policy.drbd.replica import PRIMARY, Replica
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import crm_resource
 from kvmha.tools.pacemaker.cib import Resource

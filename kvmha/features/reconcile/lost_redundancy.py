@@ -9,8 +9,8 @@ from kvmha.cluster.state import redundancy_reports
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import Host
 from kvmha.ocf import state_file
-from kvmha.policy import early_warnings
-from kvmha.policy.early_warnings import DeadLink, RedundancyReport
+from kvmha.policy.hosts import early_warnings
+from kvmha.policy.hosts.early_warnings import DeadLink, RedundancyReport
 from kvmha.remedy import with_remedy
 from kvmha.tools.corosync import corosync_cfgtool, corosync_conf
 

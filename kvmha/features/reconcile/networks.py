@@ -17,8 +17,8 @@ from kvmha.features.reconcile import departures
 from kvmha.features.reconcile.ports import put_ports_back
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
-from kvmha.policy import cut_networks
-from kvmha.policy.cut_networks import CutNetworks
+from kvmha.policy.networks import cut_networks
+from kvmha.policy.networks.cut_networks import CutNetworks
 from kvmha.remedy import without_subject
 from kvmha.store.attributes import CUT_NETWORKS
 from kvmha.tools.libvirt import network_bridges

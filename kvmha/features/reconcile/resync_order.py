@@ -17,7 +17,7 @@ from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile.stalled_resyncs import StalledResyncs
 from kvmha.host import Host
 from kvmha.ocf import state_file
-from kvmha.policy.cluster_snapshot import parse_score
+from kvmha.policy.cluster.cluster_snapshot import parse_score
 from kvmha.tools import drbd
 from kvmha.tools.drbd import resyncs
 from kvmha.tools.drbd.resyncs import Resync

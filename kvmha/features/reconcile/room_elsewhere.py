@@ -20,9 +20,9 @@ from kvmha.features.migration import balance
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile import departures
 from kvmha.host import CommandError
-from kvmha.policy.holds import POOL_FULL
-from kvmha.policy.pool_state import name_first
-from kvmha.policy.pools import READY, PoolDisk
+from kvmha.policy.cluster.holds import POOL_FULL
+from kvmha.policy.disks.pool_state import name_first
+from kvmha.policy.disks.pools import READY, PoolDisk
 from kvmha.remedy import without_subject
 from kvmha.tools.block import thin_pools
 from kvmha.tools.pacemaker import cib, consent

@@ -54,9 +54,9 @@ from kvmha.features.reconcile.resync_order import order_resyncs
 from kvmha.features.reconcile.retries import Retries
 from kvmha.features.reconcile.triggers import DONE, SEEN
 from kvmha.host import CommandError, Host
-from kvmha.policy import disk_places
-from kvmha.policy.disk_places import DiskRecord
-from kvmha.resources.virtual_domain import start_time
+from kvmha.policy.disks import disk_places
+from kvmha.policy.disks.disk_places import DiskRecord
+from kvmha.resources.virtual_domain.starting import start_time
 from kvmha.storage import definition_copies
 from kvmha.store.files import WATCH_LOCK
 from kvmha.tools.linux import run_space

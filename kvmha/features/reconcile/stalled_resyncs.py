@@ -13,9 +13,9 @@ from collections.abc import Callable, Sequence
 from kvmha import alert
 from kvmha.features.migration.context import MigrationContext
 from kvmha.ocf import state_file
-from kvmha.policy import resync_progress
-from kvmha.policy.replica import CONNECTED, STANDALONE, Replica
-from kvmha.policy.resync_progress import RECONNECT_S, STALL_S
+from kvmha.policy.drbd import resync_progress
+from kvmha.policy.drbd.replica import CONNECTED, STANDALONE, Replica
+from kvmha.policy.drbd.resync_progress import RECONNECT_S, STALL_S
 from kvmha.record import Record
 from kvmha.remedy import with_remedy
 from kvmha.store.attributes import STALLED_RESYNCS

@@ -25,9 +25,9 @@ from collections.abc import Callable, Iterable
 from kvmha.cluster.description import primary_role
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile.retries import Retries
-from kvmha.policy.formats import format_list
-from kvmha.policy.holds import DEFERRED_START
-from kvmha.policy.scheduler_plan import PlannedAction, list_stuck
+from kvmha.policy.cluster.holds import DEFERRED_START
+from kvmha.policy.cluster.scheduler_plan import PlannedAction, list_stuck
+from kvmha.policy.values.formats import format_list
 from kvmha.record import Record
 from kvmha.tools.pacemaker import consent, crm_simulate, node_clocks
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT

@@ -20,8 +20,9 @@ from kvmha.features.restore.guest_restore import RestoreOrder
 from kvmha.features.restore.stored_cluster import NO_BACKUP, REMOVED, STOPPED, ListedGuest, StoredCluster
 from kvmha.features.site import watch
 from kvmha.host import CommandError
-from kvmha.policy import backup_records, site_pull
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups import backup_records
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites import site_pull
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.store.blocks import BACKUPS

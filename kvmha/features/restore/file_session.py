@@ -26,7 +26,7 @@ from kvmha.errors import UserError, no_such
 from kvmha.features.restore import single_files
 from kvmha.host import SIGKILL, CommandError, Host
 from kvmha.host.interruption import InterruptHandler
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.record import plain
 from kvmha.remedy import about
 from kvmha.tools.guest_images import guestfs

@@ -32,11 +32,11 @@ from kvmha.features.restore.stored_cluster import StoredCluster
 from kvmha.features.site import watch
 from kvmha.firmware.paths import TPM_STATES
 from kvmha.host import CommandError
-from kvmha.policy import backup_records
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.disk_pieces import piece_size
-from kvmha.policy.site import REPLICA
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups import backup_records
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.backups.disk_pieces import piece_size
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites.site import REPLICA
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers

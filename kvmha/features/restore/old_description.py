@@ -7,12 +7,12 @@ from collections.abc import Mapping
 
 import yaml
 
-from kvmha import dates
 from kvmha.actions.backup_store.stored_guest import StoredGuest
 from kvmha.cluster.description import yaml_editor
 from kvmha.errors import UserError, no_such
 from kvmha.features.restore.stored_cluster import StoredCluster, find_stood_by
-from kvmha.policy.secret_names import HIDDEN
+from kvmha.host import dates
+from kvmha.policy.cluster.secret_names import HIDDEN
 from kvmha.remedy import about, advise
 
 

@@ -17,7 +17,7 @@ from kvmha.actions.pools import encryption
 from kvmha.errors import UserError, cannot_write
 from kvmha.host import CommandError, Host
 from kvmha.host.interruption import Undisturbed
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.remedy import about
 from kvmha.tools.restic import Restic
 

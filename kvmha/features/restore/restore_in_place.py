@@ -22,7 +22,7 @@ from kvmha.errors import UserError
 from kvmha.features.snapshots.reversible_restore import taken_back_on_failure
 from kvmha.features.snapshots.undo_snapshot import KeptState, NoRoomError, Replaced, UndoSnapshot
 from kvmha.host import CommandError, Host
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about, join, without_subject
 from kvmha.storage import layers, thin_blocks

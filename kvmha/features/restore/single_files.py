@@ -21,7 +21,7 @@ from kvmha.actions.command_frame.frame import operate
 from kvmha.errors import UserError, cannot_write, no_such
 from kvmha.features.restore.restore_folder import refuse_unwritable_folder
 from kvmha.host import Host
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.guest_images import guestfs

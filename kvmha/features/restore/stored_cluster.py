@@ -16,7 +16,7 @@ from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
 from kvmha.features.restore.home_guest import merge_guest
 from kvmha.host import Host
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.record import Record
 from kvmha.tools.restic import Restic, ResticError
 

@@ -19,10 +19,10 @@ from kvmha.actions.sandbox.copy_lines import format_proof
 from kvmha.actions.sandbox.copy_watch import CopyWatch
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.backup_records import ProofRecord
-from kvmha.policy.formats import format_duration
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.backups.backup_records import ProofRecord
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.values.formats import format_duration
 from kvmha.record import Record
 from kvmha.tools.qemu import qemu_process
 from kvmha.tools.restic import Restic

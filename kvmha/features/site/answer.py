@@ -14,9 +14,9 @@ from kvmha.features.site import watch
 from kvmha.features.site.home_cluster import HomeCluster
 from kvmha.features.site.link import COMMAND, Link
 from kvmha.host import CommandError, Host
-from kvmha.policy import sent_changes
-from kvmha.policy import site_messages as messages
-from kvmha.policy.site_messages import Reply, Request
+from kvmha.policy.sites import sent_changes
+from kvmha.policy.sites import site_messages as messages
+from kvmha.policy.sites.site_messages import Reply, Request
 from kvmha.remedy import about, printed_remedies
 from kvmha.store.files import SITE_YAML
 

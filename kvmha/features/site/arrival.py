@@ -6,16 +6,15 @@ import os
 from collections.abc import Callable
 from typing import Final, Literal
 
-from kvmha import system_log
 from kvmha.actions.command_frame import guest_watch
 from kvmha.actions.command_frame.frame import step_environment
 from kvmha.actions.guest_config.guest_store import START_TIMEOUT_S
 from kvmha.errors import UserError, without_unchanged
 from kvmha.features.site.link import SiteError
-from kvmha.host import CommandError, Host
-from kvmha.policy.secret_names import hide_addresses
-from kvmha.policy.site import SiteSettings
-from kvmha.policy.site_messages import Arrival
+from kvmha.host import CommandError, Host, system_log
+from kvmha.policy.cluster.secret_names import hide_addresses
+from kvmha.policy.sites.site import SiteSettings
+from kvmha.policy.sites.site_messages import Arrival
 from kvmha.remedy import about
 from kvmha.tools.network import service_probe
 

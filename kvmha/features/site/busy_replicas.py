@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from kvmha.features.site import rehearsal
 from kvmha.features.site.standby import Standby
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
-from kvmha.policy.claims import CONTROL
+from kvmha.policy.cluster.claims import CONTROL
 from kvmha.store.files import CLUSTER_LOCKS
 
 END_PULL = """\

@@ -29,12 +29,12 @@ from kvmha.features.guests import remove
 from kvmha.features.site import arrival
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.pool_users import is_named
-from kvmha.policy.pools import DELETING, MADE, REPLICA_WORK, PoolDisk
-from kvmha.policy.site import RETURNING, TAKEN, Replica, ReplicaDisk, SiteState, list_disk_names
-from kvmha.policy.site_switch import STARTED
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.disks.pool_users import is_named
+from kvmha.policy.disks.pools import DELETING, MADE, REPLICA_WORK, PoolDisk
+from kvmha.policy.sites.site import RETURNING, TAKEN, Replica, ReplicaDisk, SiteState, list_disk_names
+from kvmha.policy.sites.site_switch import STARTED
 from kvmha.remedy import about, advise, join
 from kvmha.tools.domain.disks import Disk, parse_hard_disks, read_disk
 from kvmha.tools.pacemaker import cib, node_clocks

@@ -14,8 +14,8 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.site import pull
 from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.standby import Standby
-from kvmha.policy.secret_names import hide_addresses
-from kvmha.policy.site import Replica
+from kvmha.policy.cluster.secret_names import hide_addresses
+from kvmha.policy.sites.site import Replica
 from kvmha.tools.domain import completion, find_attribute, parse_tree
 from kvmha.tools.domain.differences import describe_differences
 from kvmha.tools.domain.disk_elements import STORAGE_PARTS, make_driver

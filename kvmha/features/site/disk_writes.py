@@ -11,8 +11,8 @@ from collections.abc import Iterable
 from kvmha.actions.guest_data.disk_identity import identify_stopped
 from kvmha.actions.pools import held_disks
 from kvmha.host import CommandError, Host
-from kvmha.policy.replica import UP_TO_DATE
-from kvmha.policy.site_switch import DiskMark
+from kvmha.policy.drbd.replica import UP_TO_DATE
+from kvmha.policy.sites.site_switch import DiskMark
 from kvmha.storage import layers
 from kvmha.tools.domain.disks import Disk
 from kvmha.tools.drbd import statistics

@@ -14,10 +14,10 @@ from kvmha.errors import UserError
 from kvmha.features.site.link import Link, link_to_home
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
-from kvmha.policy import site_switch
-from kvmha.policy.site import REPLICA, TAKING, Replica, SiteState, name_taken
-from kvmha.policy.site_messages import GUESTS, LEAVE, HomeGuest, Reply, Request
-from kvmha.policy.site_switch import GIVEN_UP, is_meant, is_over
+from kvmha.policy.sites import site_switch
+from kvmha.policy.sites.site import REPLICA, TAKING, Replica, SiteState, name_taken
+from kvmha.policy.sites.site_messages import GUESTS, LEAVE, HomeGuest, Reply, Request
+from kvmha.policy.sites.site_switch import GIVEN_UP, is_meant, is_over
 
 if TYPE_CHECKING:
     from kvmha.record import FieldOf

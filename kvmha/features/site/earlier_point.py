@@ -13,18 +13,18 @@ from collections.abc import Sequence, Set
 from kvmha.actions.backup_store import catalog, differences, stored_disks
 from kvmha.actions.backup_store.repository import open_repository, refuse_unwritable
 from kvmha.actions.backup_store.stored_guest import StoredGuest, parse_stored_guest, read_guest_files
-from kvmha.dates import format_local
 from kvmha.errors import UserError
 from kvmha.features.site import pull, replica_checks, replica_files
 from kvmha.features.site.pull_disks import DiskUpdate
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
-from kvmha.policy.disk_marks import SAME, UNSEEN, WRITTEN
-from kvmha.policy.renamed_backups import is_same_guest
-from kvmha.policy.site import REPLICA, TAKING, Replica
-from kvmha.policy.site_pull import list_backdated
-from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, UNDONE
-from kvmha.policy.stored_backups import Backup
+from kvmha.host.dates import format_local
+from kvmha.policy.backups.disk_marks import SAME, UNSEEN, WRITTEN
+from kvmha.policy.backups.renamed_backups import is_same_guest
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites.site import REPLICA, TAKING, Replica
+from kvmha.policy.sites.site_pull import list_backdated
+from kvmha.policy.sites.site_switch import GIVEN_UP, SERVED, STARTED, UNDONE
 from kvmha.remedy import about, advise, subject_of, with_remedy, with_subject
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.restic import Restic

@@ -13,10 +13,10 @@ from kvmha.features.site import pull, pull_disks, replica_files
 from kvmha.features.site.link import link_to_home, refuse_alive
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
-from kvmha.policy import site, site_switch
-from kvmha.policy.claims import CHANGE, CONTROL
-from kvmha.policy.site import REPLICA, TAKEN, Replica, SiteState
-from kvmha.policy.site_messages import GUESTS
+from kvmha.policy.cluster.claims import CHANGE, CONTROL
+from kvmha.policy.sites import site, site_switch
+from kvmha.policy.sites.site import REPLICA, TAKEN, Replica, SiteState
+from kvmha.policy.sites.site_messages import GUESTS
 from kvmha.remedy import about, advise
 
 VERB = "site forget"

@@ -12,7 +12,7 @@ from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.command_frame.progress import Say
 from kvmha.host import Host
 from kvmha.nodes import lock
-from kvmha.policy.claims import ClaimKind
+from kvmha.policy.cluster.claims import ClaimKind
 from kvmha.remedy import about
 
 WORK = {"site": "another command works on its site replica", "home": "an earlier step is under way"}

@@ -22,8 +22,8 @@ from kvmha.features.site.lost import LostSwitch
 from kvmha.features.site.standby import Standby
 from kvmha.features.site.this_site import open_standby
 from kvmha.host import CommandError, Host
-from kvmha.policy.site import format_loss
-from kvmha.policy.site_messages import Arrival
+from kvmha.policy.sites.site import format_loss
+from kvmha.policy.sites.site_messages import Arrival
 from kvmha.record import Record
 from kvmha.remedy import with_remedy
 

@@ -15,11 +15,11 @@ from kvmha.errors import UserError
 from kvmha.features.site.home_cluster import HomeCluster
 from kvmha.features.site.home_disks import HomeDisks
 from kvmha.host import CommandError
-from kvmha.policy import site_switch
-from kvmha.policy.claims import CHANGE, CONTROL, ClaimKind
-from kvmha.policy.disk_marks import SAME, judge_marks
-from kvmha.policy.site_messages import Arrival, HomeGuest
-from kvmha.policy.site_switch import Absence, Taken, TurnError, is_over, is_same_time
+from kvmha.policy.backups.disk_marks import SAME, judge_marks
+from kvmha.policy.cluster.claims import CHANGE, CONTROL, ClaimKind
+from kvmha.policy.sites import site_switch
+from kvmha.policy.sites.site_messages import Arrival, HomeGuest
+from kvmha.policy.sites.site_switch import Absence, Taken, TurnError, is_over, is_same_time
 from kvmha.remedy import about, advise, problem_of, with_remedy
 
 if TYPE_CHECKING:

@@ -23,9 +23,9 @@ from kvmha.features.site.guest_claim import claim_guest
 from kvmha.features.site.home_disks import find_at
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy.claims import ClaimKind
-from kvmha.policy.site_messages import Arrival, HomeGuest
-from kvmha.policy.site_switch import Absence, Taken, Watch, format_twice, is_meant, is_over
+from kvmha.policy.cluster.claims import ClaimKind
+from kvmha.policy.sites.site_messages import Arrival, HomeGuest
+from kvmha.policy.sites.site_switch import Absence, Taken, Watch, format_twice, is_meant, is_over
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.blocks import ABSENCES
 from kvmha.tools.domain import DomainXmlError, parse_identity

@@ -15,12 +15,12 @@ from kvmha.features.site.home_cluster import HomeCluster
 from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.pull_round import CURRENT, FAILED, LEFT, UPDATED, PullOutcome, PullResult
 from kvmha.nodes.lock import HeldError
-from kvmha.policy import site_pull
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.claims import READ
-from kvmha.policy.site_messages import HomeGuest
-from kvmha.policy.site_switch import Taken, find_departure, is_over, is_same_time
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.cluster.claims import READ
+from kvmha.policy.sites import site_pull
+from kvmha.policy.sites.site_messages import HomeGuest
+from kvmha.policy.sites.site_switch import Taken, find_departure, is_over, is_same_time
 from kvmha.remedy import about, advise, with_remedy, without_subject
 
 

@@ -19,12 +19,12 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.site import arrival, last_changes, pull
 from kvmha.features.site.disk_writes import read_mark
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN, judge_mark
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.site_messages import HomeGuest
-from kvmha.policy.site_switch import Absence, DiskMark, is_same_time
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.backups.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN, judge_mark
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites.site_messages import HomeGuest
+from kvmha.policy.sites.site_switch import Absence, DiskMark, is_same_time
+from kvmha.policy.values.formats import format_bytes
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.domain.disks import Disk, parse_hard_disks

@@ -13,8 +13,8 @@ from kvmha.features.backup.last_backup import SHUTTING_DOWN
 from kvmha.features.site.pull import Puller
 from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.standby import Standby
-from kvmha.policy.sent_changes import PREFIX
-from kvmha.policy.site import Replica
+from kvmha.policy.sites.sent_changes import PREFIX
+from kvmha.policy.sites.site import Replica
 from kvmha.remedy import without_subject
 
 UNUSABLE = (*FAILURES, ValueError)

@@ -12,8 +12,8 @@ from kvmha.errors import UserError
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.nodes.access import UNREACHED, NodeAccess
-from kvmha.policy import sent_changes
-from kvmha.policy.site_messages import CLOCK, Reply, Request, clean_text, format_message, parse_message
+from kvmha.policy.sites import sent_changes
+from kvmha.policy.sites.site_messages import CLOCK, Reply, Request, clean_text, format_message, parse_message
 from kvmha.record import Record
 from kvmha.remedy import about, join, parse_subject, with_remedy
 from kvmha.tools import ssh

@@ -17,10 +17,10 @@ from kvmha.features.site.link import Link, refuse_alive
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
 from kvmha.nodes import parallel
-from kvmha.policy import site, site_switch
-from kvmha.policy.site import REPLICA, TAKEN, TAKING, Replica, age_s
-from kvmha.policy.site_messages import Arrival
-from kvmha.policy.site_switch import GIVEN_UP, RELEASED, STARTED
+from kvmha.policy.sites import site, site_switch
+from kvmha.policy.sites.site import REPLICA, TAKEN, TAKING, Replica, age_s
+from kvmha.policy.sites.site_messages import Arrival
+from kvmha.policy.sites.site_switch import GIVEN_UP, RELEASED, STARTED
 from kvmha.record import Record
 from kvmha.remedy import with_subject
 

@@ -8,7 +8,6 @@ import shutil
 from collections.abc import Callable, Mapping
 from xml.etree import ElementTree
 
-from kvmha import running_command
 from kvmha.actions.admission import definition, libvirt_access
 from kvmha.actions.backup_store.new_home import AdaptedGuest, adapt_guest
 from kvmha.actions.backup_store.stored_guest import StoredGuest
@@ -20,16 +19,16 @@ from kvmha.errors import UserError, cannot_write
 from kvmha.features.backup import machine_backup
 from kvmha.features.site.standby import Standby
 from kvmha.firmware import paths
-from kvmha.host import CommandError
+from kvmha.host import CommandError, running_command
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import site_records
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.pools import FULL_PERCENT, PoolUse
-from kvmha.policy.site import TAKEN, Replica, ReplicaDisk, SiteState, list_disk_names
-from kvmha.policy.site_switch import STARTED
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.disks.pools import FULL_PERCENT, PoolUse
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.sites import site_records
+from kvmha.policy.sites.site import TAKEN, Replica, ReplicaDisk, SiteState, list_disk_names
+from kvmha.policy.sites.site_switch import STARTED
+from kvmha.policy.values.formats import format_bytes
 from kvmha.remedy import about, advise
 from kvmha.store.files import CLUSTER_LOCKS, SITE_RECORDS
 from kvmha.tools.domain.disks import Disk, parse_hard_disks, read_disk

@@ -9,7 +9,6 @@ import contextlib
 import math
 from collections.abc import Mapping
 
-from kvmha import system_log
 from kvmha.actions.backup_store import catalog, differences, restore_checks
 from kvmha.actions.backup_store.changes_receiver import Received
 from kvmha.actions.backup_store.repository import open_repository
@@ -19,13 +18,13 @@ from kvmha.errors import UserError
 from kvmha.features.site import pull_disks, replica_checks, replica_files
 from kvmha.features.site.pull_disks import FAILURES, DiskUpdate, UpdateError
 from kvmha.features.site.standby import Standby
-from kvmha.host import Host
-from kvmha.policy import site_pull
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.formats import format_duration
-from kvmha.policy.pulled_backups import count_data, format_foreign
-from kvmha.policy.site import REPLICA, TAKING, Replica, SiteSettings
-from kvmha.policy.stored_backups import Backup
+from kvmha.host import Host, system_log
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites import site_pull
+from kvmha.policy.sites.pulled_backups import count_data, format_foreign
+from kvmha.policy.sites.site import REPLICA, TAKING, Replica, SiteSettings
+from kvmha.policy.values.formats import format_duration
 from kvmha.remedy import about, advise
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.restic import Restic, ResticError

@@ -7,9 +7,9 @@ import contextlib
 from kvmha import alert
 from kvmha.features.site.standby import Standby
 from kvmha.nodes.lock import HeldError
-from kvmha.policy import site_pull
-from kvmha.policy.site import REPLICA, TAKING, format_continuation
-from kvmha.policy.site_status import NOT_BACKED_UP
+from kvmha.policy.sites import site_pull
+from kvmha.policy.sites.site import REPLICA, TAKING, format_continuation
+from kvmha.policy.sites.site_status import NOT_BACKED_UP
 from kvmha.remedy import advise, with_remedy
 
 

@@ -15,12 +15,12 @@ from kvmha.actions.backup_store.differences import Comparison, write_differences
 from kvmha.errors import UserError
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
-from kvmha.policy.disk_marks import SAME, UNSEEN
-from kvmha.policy.pulled_backups import DiskChange
-from kvmha.policy.site import Replica, list_disks
-from kvmha.policy.site_pull import format_uuid
-from kvmha.policy.site_switch import DiskMark
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.disk_marks import SAME, UNSEEN
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites.pulled_backups import DiskChange
+from kvmha.policy.sites.site import Replica, list_disks
+from kvmha.policy.sites.site_pull import format_uuid
+from kvmha.policy.sites.site_switch import DiskMark
 from kvmha.remedy import without_subject
 from kvmha.tools.domain.disks import Disk
 from kvmha.tools.restic import Restic

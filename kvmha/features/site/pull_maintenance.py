@@ -13,12 +13,12 @@ from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.pull_round import FAILED, UPDATED, PullOutcome
 from kvmha.features.site.standby import Standby
 from kvmha.nodes.lock import HeldError
-from kvmha.policy import site_pull
-from kvmha.policy.backup_plan import ClusterBackups
-from kvmha.policy.backup_records import UpkeepRecord
-from kvmha.policy.backup_upkeep import RETRY_S
-from kvmha.policy.site import REPLICA, Replica, SiteState, describe_pulled
-from kvmha.policy.site_status import NOT_BACKED_UP
+from kvmha.policy.backups.backup_plan import ClusterBackups
+from kvmha.policy.backups.backup_records import UpkeepRecord
+from kvmha.policy.backups.backup_upkeep import RETRY_S
+from kvmha.policy.sites import site_pull
+from kvmha.policy.sites.site import REPLICA, Replica, SiteState, describe_pulled
+from kvmha.policy.sites.site_status import NOT_BACKED_UP
 from kvmha.remedy import without_subject
 from kvmha.tools.restic import Restic
 

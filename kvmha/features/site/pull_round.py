@@ -19,10 +19,10 @@ from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
-from kvmha.policy import site_pull
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.pulled_backups import NAME
-from kvmha.policy.site import REPLICA, TAKING, Replica, SiteState
+from kvmha.policy.sites import site_pull
+from kvmha.policy.sites.pulled_backups import NAME
+from kvmha.policy.sites.site import REPLICA, TAKING, Replica, SiteState
+from kvmha.policy.values.formats import format_bytes
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.tools.restic import RepositoryMissingError

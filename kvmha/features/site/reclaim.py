@@ -12,9 +12,9 @@ from kvmha.features.site import arrival, home, home_copies
 from kvmha.features.site.home_cluster import HomeCluster
 from kvmha.features.site.link import Link, SiteError, refuse_alive
 from kvmha.host import CommandError
-from kvmha.policy.site_messages import WRITE, Arrival, HomeGuest
-from kvmha.policy.site_switch import HOME, Taken, find_departure, is_meant, note_taken
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites.site_messages import WRITE, Arrival, HomeGuest
+from kvmha.policy.sites.site_switch import HOME, Taken, find_departure, is_meant, note_taken
 from kvmha.record import Record
 from kvmha.remedy import advise
 

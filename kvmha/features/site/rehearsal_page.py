@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvmha import dates
 from kvmha.cluster.html.rendering import render
 from kvmha.features.site.rehearsal_run import RehearsedGuest
 from kvmha.features.site.standby import Standby
-from kvmha.policy.backup_records import ANSWERS, BOOTED, ProofRecord
-from kvmha.policy.site import format_loss
+from kvmha.host import dates
+from kvmha.policy.backups.backup_records import ANSWERS, BOOTED, ProofRecord
+from kvmha.policy.sites.site import format_loss
 from kvmha.store.files import REHEARSAL_REPORTS
 
 

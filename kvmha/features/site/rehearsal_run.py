@@ -24,9 +24,9 @@ from kvmha.features.site import pull
 from kvmha.features.site.earlier_point import EarlierPoints
 from kvmha.features.site.rehearsal import marked_rehearsal
 from kvmha.features.site.standby import Standby
-from kvmha.policy.backup_records import FAILED, ProofRecord
-from kvmha.policy.site import REPLICA, Rehearsal, Replica, SiteState, age_s
-from kvmha.policy.site_pull import format_pull_condition
+from kvmha.policy.backups.backup_records import FAILED, ProofRecord
+from kvmha.policy.sites.site import REPLICA, Rehearsal, Replica, SiteState, age_s
+from kvmha.policy.sites.site_pull import format_pull_condition
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.storage import layers

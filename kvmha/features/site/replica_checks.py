@@ -9,19 +9,20 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection, Mapping
 
-from kvmha import alert, system_log
+from kvmha import alert
 from kvmha.actions.backup_store import catalog, disk_comparison, stored_disks
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.errors import UserError
 from kvmha.features.site.disk_writes import read_peer_mark
 from kvmha.features.site.pull_disks import FAILURES, DiskUpdate
 from kvmha.features.site.standby import Standby
+from kvmha.host import system_log
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import disk_marks
-from kvmha.policy.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN
-from kvmha.policy.site import Replica
-from kvmha.policy.site_switch import UNDONE
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups import disk_marks
+from kvmha.policy.backups.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites.site import Replica
+from kvmha.policy.sites.site_switch import UNDONE
 from kvmha.remedy import about, advise, without_subject
 from kvmha.tools.restic import QUERY_LIMIT, RepositoryLockedError, Restic
 

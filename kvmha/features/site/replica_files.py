@@ -17,7 +17,7 @@ from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.standby import Standby
 from kvmha.firmware import copies
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.store.files import SITE_REPLICAS
 
 SUFFIX = ".tar.gz"

@@ -15,12 +15,12 @@ from kvmha.errors import no_such
 from kvmha.features.site.disk_writes import read_mark
 from kvmha.features.site.guest_claim import claim_guest
 from kvmha.host import Host
-from kvmha.policy import disk_marks
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.claims import READ, ClaimKind
-from kvmha.policy.site import Replica, ReplicaDisk, SiteSettings, SiteState
-from kvmha.policy.site_switch import DiskMark
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups import disk_marks
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.cluster.claims import READ, ClaimKind
+from kvmha.policy.sites.site import Replica, ReplicaDisk, SiteSettings, SiteState
+from kvmha.policy.sites.site_switch import DiskMark
 from kvmha.tools.domain.disks import Disk
 from kvmha.tools.restic import Restic
 

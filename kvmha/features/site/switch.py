@@ -16,13 +16,13 @@ from kvmha.features.site.last_changes import ReplicaListener
 from kvmha.features.site.link import Link, SiteError
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
-from kvmha.policy import site_switch
-from kvmha.policy.claims import CONTROL
-from kvmha.policy.fencing_proof import CLOCK_AHEAD_S
-from kvmha.policy.site import REPLICA, RETURNING, TAKEN, TAKING, Replica, is_done, name_taken
-from kvmha.policy.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE, Arrival, HomeGuest, clean_text
-from kvmha.policy.site_pull import format_pull_condition
-from kvmha.policy.site_switch import GIVEN_UP, SERVED, STARTED, is_same_time
+from kvmha.policy.cluster.claims import CONTROL
+from kvmha.policy.fencing.fencing_proof import CLOCK_AHEAD_S
+from kvmha.policy.sites import site_switch
+from kvmha.policy.sites.site import REPLICA, RETURNING, TAKEN, TAKING, Replica, is_done, name_taken
+from kvmha.policy.sites.site_messages import BACK_UP, CHECK_LEAVE, GUESTS, LEAVE, Arrival, HomeGuest, clean_text
+from kvmha.policy.sites.site_pull import format_pull_condition
+from kvmha.policy.sites.site_switch import GIVEN_UP, SERVED, STARTED, is_same_time
 from kvmha.remedy import about, advise, join, with_remedy, with_subject, without_subject
 
 CLAIM_WAIT_S = 900.0

@@ -13,10 +13,10 @@ from kvmha.errors import UserError
 from kvmha.features.site.link import Link
 from kvmha.host import CommandError, Host
 from kvmha.nodes.lock import HeldError, try_to_hold
-from kvmha.policy import site_switch
-from kvmha.policy.claims import CHANGE
-from kvmha.policy.site_messages import TAKEN_GUESTS, TELL, Reply
-from kvmha.policy.site_switch import Taken, Watch
+from kvmha.policy.cluster.claims import CHANGE
+from kvmha.policy.sites import site_switch
+from kvmha.policy.sites.site_messages import TAKEN_GUESTS, TELL, Reply
+from kvmha.policy.sites.site_switch import Taken, Watch
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.files import SITE_WATCH, SITE_WATCH_LOCK

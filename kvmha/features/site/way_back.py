@@ -20,11 +20,12 @@ from kvmha.features.site.last_changes import LastBackupListener
 from kvmha.features.site.link import Link, SiteError
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
-from kvmha.policy.disk_marks import SAME
-from kvmha.policy.site import REPLICA, RETURNING, Replica, format_loss, name_taken
-from kvmha.policy.site_messages import BACK_UP, CHECK_RETURN, GUESTS, RESUME, WRITE, Arrival, HomeGuest
-from kvmha.policy.site_pull import note_failure
-from kvmha.policy.site_switch import (
+from kvmha.policy.backups.disk_marks import SAME
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites.site import REPLICA, RETURNING, Replica, format_loss, name_taken
+from kvmha.policy.sites.site_messages import BACK_UP, CHECK_RETURN, GUESTS, RESUME, WRITE, Arrival, HomeGuest
+from kvmha.policy.sites.site_pull import note_failure
+from kvmha.policy.sites.site_switch import (
     GIVEN_UP,
     HOME,
     MOMENT_S,
@@ -37,7 +38,6 @@ from kvmha.policy.site_switch import (
     is_over,
     is_same_time,
 )
-from kvmha.policy.stored_backups import Backup
 from kvmha.remedy import about, advise, join, with_remedy
 
 

@@ -12,9 +12,9 @@ from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.features.snapshots.snapshot_records import SnapshotRecord, SnapshotRecords
 from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.nodes import own_name
-from kvmha.policy.claims import READ
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
-from kvmha.policy.disk_snapshots import BACKUP, UNDO, DiskSnapshot, ImageSnapshot, join_parts
+from kvmha.policy.backups.disk_snapshots import BACKUP, UNDO, DiskSnapshot, ImageSnapshot, join_parts
+from kvmha.policy.cluster.claims import READ
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Resource
 from kvmha.record import Record
 from kvmha.remedy import about, advise, without_subject
 from kvmha.tools.pacemaker.cib import Document

@@ -9,8 +9,8 @@ from kvmha.actions.guest_data.live_cluster import are_guests_moved
 from kvmha.features.snapshots.reversible_restore import ABORT
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import backup_plan
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.pacemaker.cib.undo_snapshots import Note
 from kvmha.tools.systemd import systemctl

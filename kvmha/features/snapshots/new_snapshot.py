@@ -7,7 +7,6 @@ import functools
 import secrets
 from collections.abc import Callable, Sequence
 
-from kvmha import system_log
 from kvmha.actions.admission.author import list_author_variables
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.command_frame.frame import operate
@@ -19,16 +18,16 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.snapshots import snapshot_images, snapshot_records
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.features.snapshots.snapshot_records import SnapshotRecord, SnapshotRecords
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError, Host, system_log
 from kvmha.host.interruption import Undisturbed
 from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
 from kvmha.nodes.lock import HeldError
-from kvmha.policy import disk_snapshots
-from kvmha.policy.claims import READ
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, DiskSnapshot
-from kvmha.policy.thin_room import KEEP_LIMIT_PERCENT
+from kvmha.policy.backups import disk_snapshots
+from kvmha.policy.backups.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, DiskSnapshot
+from kvmha.policy.cluster.claims import READ
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.disks.thin_room import KEEP_LIMIT_PERCENT
 from kvmha.store.files import BEGUN_SNAPSHOTS
 from kvmha.tools.domain.disks import parse_hard_disks
 

@@ -11,7 +11,7 @@ from kvmha.errors import UserError
 from kvmha.features.snapshots.snapshot_records import SnapshotRecord
 from kvmha.firmware import paths
 from kvmha.host import CommandError, Host
-from kvmha.policy.disk_snapshots import UNDO, DiskSnapshot
+from kvmha.policy.backups.disk_snapshots import UNDO, DiskSnapshot
 from kvmha.remedy import about
 from kvmha.tools.domain import boot_order, differences, drives, moved_definition, new_machine
 from kvmha.tools.domain.disks import parse_hard_disks

@@ -25,7 +25,7 @@ from kvmha.features.snapshots.snapshot_restore import WITH_DEFINITION, SnapshotR
 from kvmha.features.snapshots.undo_snapshot import KeptState, Replaced, UndoSnapshot
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy.disk_snapshots import UNDO
+from kvmha.policy.backups.disk_snapshots import UNDO
 from kvmha.record import Record
 from kvmha.remedy import about, advise, join, without_subject
 from kvmha.tools.pacemaker.cib import Document, kept_stopped

@@ -16,10 +16,10 @@ from kvmha.actions.guest_data import live_cluster, overwritten_disks
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes.lock import HeldError
-from kvmha.policy import disk_snapshots
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, ImageSnapshot
-from kvmha.policy.formats import format_bytes
+from kvmha.policy.backups import disk_snapshots
+from kvmha.policy.backups.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, ImageSnapshot
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.values.formats import format_bytes
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers

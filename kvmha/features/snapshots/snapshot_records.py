@@ -21,7 +21,7 @@ from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.firmware import copies
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.store.files import SNAPSHOT_RECORDS

@@ -30,11 +30,11 @@ from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.host.interruption import Undisturbed
 from kvmha.nodes.access import UNREACHED, NodeAccess
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.disk_snapshots import DiskSnapshot, join_parts
-from kvmha.policy.pools import PoolDisk
-from kvmha.policy.thin_room import KEEP_LIMIT_PERCENT
-from kvmha.policy.units import MIB
+from kvmha.policy.backups.disk_snapshots import DiskSnapshot, join_parts
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.disks.thin_room import KEEP_LIMIT_PERCENT
+from kvmha.policy.values.units import MIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage import layers

@@ -24,11 +24,11 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.lock import HeldError
 from kvmha.ocf import state_file
-from kvmha.policy import backup_plan, disk_snapshots
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.disk_snapshots import TIMER, UNDO, UNDO_KEPT_S, DiskSnapshot, ImageSnapshot
-from kvmha.policy.thin_room import TIGHT_PERCENT
-from kvmha.policy.units import parse_duration
+from kvmha.policy.backups import backup_plan, disk_snapshots
+from kvmha.policy.backups.disk_snapshots import TIMER, UNDO, UNDO_KEPT_S, DiskSnapshot, ImageSnapshot
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.disks.thin_room import TIGHT_PERCENT
+from kvmha.policy.values.units import parse_duration
 from kvmha.tools.block.lvm import ThinPool
 from kvmha.tools.block.thin_pools import NO_SPACE_TIMEOUT
 from kvmha.tools.pacemaker import pacemaker_errors

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvmha import dates
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data import thin_replicas
 from kvmha.actions.guest_data.snapshot_create import SnapshotMaker
@@ -19,10 +18,10 @@ from kvmha.features.snapshots import new_snapshot, snapshot_records, snapshot_re
 from kvmha.features.snapshots.new_snapshot import ImageMaker
 from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.features.snapshots.snapshot_records import SnapshotRecord, SnapshotRecords
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError, Host, dates
 from kvmha.nodes import own_name
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.disk_snapshots import UNDO, UNDO_DAYS, UNDO_KEPT_S
+from kvmha.policy.backups.disk_snapshots import UNDO, UNDO_DAYS, UNDO_KEPT_S
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.storage import thin_blocks

@@ -7,7 +7,7 @@ from functools import partial
 from kvmha.cluster.state import update_record
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
-from kvmha.policy.update_run import UpdateRun
+from kvmha.policy.maintenance.update_run import UpdateRun
 
 
 def read(host: Host) -> UpdateRun | None:

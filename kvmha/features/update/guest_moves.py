@@ -15,7 +15,7 @@ from kvmha.features.migration.supervision import Reporter
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.lock import HeldError
-from kvmha.policy.claims import MIGRATE, READ, describe
+from kvmha.policy.cluster.claims import MIGRATE, READ, describe
 from kvmha.policy.migration_preflight import RETURNS
 from kvmha.remedy import about, without_subject
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves

@@ -11,7 +11,7 @@ from kvmha.features.update.guest_moves import IDLE_LIMIT_S
 from kvmha.host import CommandError
 from kvmha.nodes import readiness
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.update_run import RUNNING, STOPPED, UpdateRun
+from kvmha.policy.maintenance.update_run import RUNNING, STOPPED, UpdateRun
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.systemd import systemctl
 

@@ -10,9 +10,10 @@ from kvmha.errors import UserError
 from kvmha.features.drill.fence_proof import TRY_PATHS, TrialRequest
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import fencing_proof, update_run
-from kvmha.policy.package_updates import INSTALL_UNIT
-from kvmha.policy.update_run import NodeNetwork, UpdateRun, find_network_loss
+from kvmha.policy.fencing import fencing_proof
+from kvmha.policy.maintenance import update_run
+from kvmha.policy.maintenance.package_updates import INSTALL_UNIT
+from kvmha.policy.maintenance.update_run import NodeNetwork, UpdateRun, find_network_loss
 from kvmha.remedy import about, advise
 from kvmha.tools.corosync import corosync_cfgtool, corosync_quorumtool
 from kvmha.tools.network import ip_address

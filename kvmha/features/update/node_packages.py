@@ -10,8 +10,8 @@ from kvmha.errors import UserError
 from kvmha.features.update import node_boot
 from kvmha.host import CommandError, CommandFailed, CommandTimeout, Completed
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.package_updates import INSTALL_UNIT, PackageManager, PackageUpdate
-from kvmha.policy.program_version import parse_version
+from kvmha.policy.hosts.program_version import parse_version
+from kvmha.policy.maintenance.package_updates import INSTALL_UNIT, PackageManager, PackageUpdate
 from kvmha.remedy import about
 from kvmha.store.files import UPDATE_LOG
 from kvmha.tools.packages import apt, dnf, zypper

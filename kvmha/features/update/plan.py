@@ -13,9 +13,10 @@ from kvmha.features.migration.drain import plan_drain
 from kvmha.features.update import node_packages
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import drill_gates, package_updates
-from kvmha.policy.drill_gates import Gate
-from kvmha.policy.update_plan import DEFAULT_BOOT_S, NodeUpdatePlan, order_nodes
+from kvmha.policy.drills import drill_gates
+from kvmha.policy.drills.drill_gates import Gate
+from kvmha.policy.maintenance import package_updates
+from kvmha.policy.maintenance.update_plan import DEFAULT_BOOT_S, NodeUpdatePlan, order_nodes
 from kvmha.remedy import without_subject
 from kvmha.tools.network.service_clients import ProbeTarget
 

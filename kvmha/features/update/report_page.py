@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from kvmha.cluster.html.rendering import render
-from kvmha.policy import update_run
-from kvmha.policy.formats import format_duration
-from kvmha.policy.update_run import NodeUpdate, UpdateRun
+from kvmha.policy.maintenance import update_run
+from kvmha.policy.maintenance.update_run import NodeUpdate, UpdateRun
+from kvmha.policy.values.formats import format_duration
 
 
 def render_html(run: UpdateRun, now: float) -> str:

@@ -19,9 +19,9 @@ from kvmha.host import CommandError, Host
 from kvmha.host.interruption import Interruptible
 from kvmha.nodes import lock, own_name
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import update_run
-from kvmha.policy.update_plan import NodeUpdatePlan
-from kvmha.policy.update_run import NodeUpdate, UpdateRun
+from kvmha.policy.maintenance import update_run
+from kvmha.policy.maintenance.update_plan import NodeUpdatePlan
+from kvmha.policy.maintenance.update_run import NodeUpdate, UpdateRun
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.network import service_clients

@@ -17,11 +17,9 @@ from kvmha.features.update.guest_moves import GuestMoves
 from kvmha.host import CommandError
 from kvmha.host.interruption import Undisturbed
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy import drill_gates
-from kvmha.policy.failover_timeline import longest_gap
-from kvmha.policy.formats import format_count, format_duration
-from kvmha.policy.package_updates import merge_updates
-from kvmha.policy.update_run import (
+from kvmha.policy.drills import drill_gates
+from kvmha.policy.maintenance.package_updates import merge_updates
+from kvmha.policy.maintenance.update_run import (
     DONE,
     DRAINING,
     FINISHED,
@@ -36,6 +34,8 @@ from kvmha.policy.update_run import (
     UpdateRun,
     shorten_differences,
 )
+from kvmha.policy.recovery.failover_timeline import longest_gap
+from kvmha.policy.values.formats import format_count, format_duration
 from kvmha.remedy import about, join, with_remedy
 from kvmha.tools.network.service_clients import Clients, ProbeTarget
 

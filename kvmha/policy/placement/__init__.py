@@ -5,7 +5,7 @@ Invariant: what is promised fits, by bins and not by sums; what is not known spe
 
 from __future__ import annotations
 
-from kvmha.policy.cluster_snapshot import INFINITY, ClusterSnapshot
+from kvmha.policy.cluster.cluster_snapshot import INFINITY, ClusterSnapshot
 from kvmha.policy.placement.host_fit import FILES, HostChoice, find_missing_files, rank_hosts, reasons_against
 from kvmha.policy.placement.hosts_and_guests import (
     GuestDemand,

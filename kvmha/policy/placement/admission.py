@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from typing import Final, Literal
 
-from kvmha.policy.formats import format_list, format_mib
+from kvmha.policy.drbd.replica import UP_TO_DATE
 from kvmha.policy.placement.host_fit import location_score, reasons_against
 from kvmha.policy.placement.hosts_and_guests import (
     MEMORY_UNKNOWN,
@@ -21,7 +21,7 @@ from kvmha.policy.placement.hosts_and_guests import (
     StrandedGuest,
 )
 from kvmha.policy.placement.loss_plans import PlacementIndex, has_plan, plan_losses, plan_server_room_losses
-from kvmha.policy.replica import UP_TO_DATE
+from kvmha.policy.values.formats import format_list, format_mib
 from kvmha.record import Record
 from kvmha.remedy import about
 

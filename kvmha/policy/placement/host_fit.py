@@ -8,9 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from kvmha.policy import vlan_bridges
-from kvmha.policy.cluster_snapshot import INFINITY
-from kvmha.policy.formats import format_mib
+from kvmha.policy.cluster.cluster_snapshot import INFINITY
+from kvmha.policy.networks import vlan_bridges
 from kvmha.policy.placement.hosts_and_guests import (
     MEMORY_UNKNOWN,
     UP_TO_DATE,
@@ -19,6 +18,7 @@ from kvmha.policy.placement.hosts_and_guests import (
     PlacementCluster,
     PlacementReason,
 )
+from kvmha.policy.values.formats import format_mib
 from kvmha.record import Record
 
 MEMORY = "memory"

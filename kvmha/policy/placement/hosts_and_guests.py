@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvmha.policy.formats import format_list, format_mib
+from kvmha.policy.values.formats import format_list, format_mib
 from kvmha.record import Record
 
 BASE_MIB = 160

@@ -6,10 +6,10 @@ speaks against the other.
 
 from __future__ import annotations
 
-from kvmha.policy import normalize
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node
-from kvmha.policy.formats import format_first
-from kvmha.policy.guest_needs import GuestNeeds
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node
+from kvmha.policy.guests import normalize
+from kvmha.policy.guests.guest_needs import GuestNeeds
+from kvmha.policy.values.formats import format_first
 
 NETWORK = "network"
 DEVICE = "device"

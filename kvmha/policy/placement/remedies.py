@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from kvmha.policy.formats import format_mib
 from kvmha.policy.placement.host_fit import MEMORY, static_reasons
 from kvmha.policy.placement.hosts_and_guests import LossPlan, Remedy, StrandedGuest
 from kvmha.policy.placement.loss_plans import PlacementIndex, has_plan
 from kvmha.policy.placement.packing import CLOSE_SEARCH_ITEMS
+from kvmha.policy.values.formats import format_mib
 
 MOVES_TRIED = 6
 """How many moves are tried for one plan."""

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from kvmha.policy.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot, Node, ReplicaScore, Resource
-from kvmha.policy.formats import format_list, format_mib
+from kvmha.policy.cluster.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot, Node, ReplicaScore, Resource
 from kvmha.policy.placement import node_attributes
 from kvmha.policy.placement.host_fit import CPUS, MEMORY, Bins
 from kvmha.policy.placement.hosts_and_guests import (
@@ -15,7 +14,8 @@ from kvmha.policy.placement.hosts_and_guests import (
     HostCapacity,
     PlacementCluster,
 )
-from kvmha.policy.server_rooms import list_dispensable
+from kvmha.policy.recovery.server_rooms import list_dispensable
+from kvmha.policy.values.formats import format_list, format_mib
 from kvmha.record import Record
 
 

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from kvmha.policy import run_state, stopped_resources
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster import stopped_resources
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.guests import run_state
+from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.policy.protection.data_points import judge_backup, judge_disks, judge_firmware
 from kvmha.policy.protection.fencing_point import STALE_PROOF_S, judge_fencing
 from kvmha.policy.protection.guests import as_watched, judge_guests, list_cluster_guests
@@ -32,7 +34,6 @@ from kvmha.policy.protection.resource_points import (
     judge_resources,
     judge_room,
 )
-from kvmha.policy.run_state import LibvirtAnswers
 
 __all__ = [
     "BAD",

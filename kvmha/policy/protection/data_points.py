@@ -6,13 +6,9 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from kvmha import FAILED_DISK_PREFIX
-from kvmha.policy import (
-    backup_plan,
-    backup_upkeep,
-    placement,
-)
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.formats import format_age, format_count
+from kvmha.policy import placement
+from kvmha.policy.backups import backup_plan, backup_upkeep
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.placement.host_fit import BANNED
 from kvmha.policy.protection.records import (
     BAD,
@@ -21,6 +17,7 @@ from kvmha.policy.protection.records import (
     ProtectionPoint,
     format_first_three,
 )
+from kvmha.policy.values.formats import format_age, format_count
 from kvmha.remedy import advise
 
 if TYPE_CHECKING:

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.formats import format_list
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.drbd.replica import PRIMARY, Replica
 from kvmha.policy.protection.records import BAD, REDUCED, ProtectionPoint
-from kvmha.policy.replica import PRIMARY, Replica
+from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise
 
 NAME = "drbd roles"

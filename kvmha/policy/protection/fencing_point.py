@@ -2,23 +2,19 @@
 
 from __future__ import annotations
 
-from kvmha.policy import (
-    drill_gates,
-    fencing_levels,
-    fencing_proof,
-    level_proofs,
-    stopped_resources,
-)
-from kvmha.policy.cluster_snapshot import FENCING, ClusterSnapshot
-from kvmha.policy.formats import format_age, format_list
-from kvmha.policy.level_proofs import FAILED, POWER_CYCLE, PROVEN, REAL_FENCING, UNFINISHED, LevelProof
+from kvmha.policy.cluster import stopped_resources
+from kvmha.policy.cluster.cluster_snapshot import FENCING, ClusterSnapshot
+from kvmha.policy.drills import drill_gates
+from kvmha.policy.fencing import fencing_levels, fencing_proof, level_proofs
+from kvmha.policy.fencing.level_proofs import FAILED, POWER_CYCLE, PROVEN, REAL_FENCING, UNFINISHED, LevelProof
 from kvmha.policy.protection.records import (
     BAD,
     REDUCED,
     WELL,
     ProtectionPoint,
 )
-from kvmha.policy.units import DAY_S
+from kvmha.policy.values.formats import format_age, format_list
+from kvmha.policy.values.units import DAY_S
 from kvmha.remedy import advise, join
 
 STALE_PROOF_S = 90 * DAY_S

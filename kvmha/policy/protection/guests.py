@@ -4,25 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from kvmha.policy import (
-    action_times,
-    failover,
-    placement,
-    run_state,
-    stopped_resources,
-    timing,
-)
-from kvmha.policy.action_queue import ActionQueue, find_action_limit
-from kvmha.policy.cluster_snapshot import REDUCED as DEGRADED
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Resource
-from kvmha.policy.failover import FailureEvent
+from kvmha.policy import placement, timing
+from kvmha.policy.cluster import action_times, stopped_resources
+from kvmha.policy.cluster.action_queue import ActionQueue, find_action_limit
+from kvmha.policy.cluster.cluster_snapshot import REDUCED as DEGRADED
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Resource
+from kvmha.policy.cluster.stopped_resources import StoppedResource
+from kvmha.policy.guests import run_state
+from kvmha.policy.guests.run_state import ClusterGuest, RunState
 from kvmha.policy.protection.records import (
     NOT_BACK,
     NOT_PROTECTED,
     GuestProtection,
 )
-from kvmha.policy.run_state import ClusterGuest, RunState
-from kvmha.policy.stopped_resources import StoppedResource
+from kvmha.policy.recovery import failover
+from kvmha.policy.recovery.failover import FailureEvent
 
 
 def judge_guests(

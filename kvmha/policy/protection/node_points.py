@@ -5,15 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from kvmha.policy import (
-    cold_start,
-    failover,
-    quorum,
-    stopped_resources,
-    survivor,
-)
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.failover import FailureEvent
+from kvmha.policy import quorum
+from kvmha.policy.cluster import stopped_resources
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.fencing import survivor
+from kvmha.policy.maintenance import cold_start
 from kvmha.policy.protection.records import (
     BAD,
     REDUCED,
@@ -22,6 +18,8 @@ from kvmha.policy.protection.records import (
     ProtectionPoint,
     format_first_three,
 )
+from kvmha.policy.recovery import failover
+from kvmha.policy.recovery.failover import FailureEvent
 from kvmha.remedy import advise, join, with_condition, with_remedy
 
 if TYPE_CHECKING:

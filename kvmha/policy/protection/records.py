@@ -5,16 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, Literal
 
-from kvmha.policy import (
-    run_state,
-)
-from kvmha.policy.run_state import RunState
+from kvmha.policy.guests import run_state
+from kvmha.policy.guests.run_state import RunState
 from kvmha.record import Record
 from kvmha.remedy import Remedy, remedies_of
 
 if TYPE_CHECKING:
-    from kvmha.policy.pool_state import PoolState
-    from kvmha.policy.site_status import SiteStatus
+    from kvmha.policy.disks.pool_state import PoolState
+    from kvmha.policy.sites.site_status import SiteStatus
 
 
 Level = Literal["well", "reduced", "bad", "unknown"]

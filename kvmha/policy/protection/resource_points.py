@@ -5,16 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
-from kvmha.policy import (
-    holds,
-    manual_bans,
-    placement,
-    run_state,
-    stopped_resources,
-)
-from kvmha.policy.cluster_snapshot import FENCING, GUEST, INFINITY, ClusterSnapshot, FailedOperation
-from kvmha.policy.cluster_snapshot import REDUCED as DEGRADED
-from kvmha.policy.guest_state import HANGS, PAUSED_ON_PURPOSE, STUCK
+from kvmha.policy import placement
+from kvmha.policy.cluster import holds, manual_bans, stopped_resources
+from kvmha.policy.cluster.cluster_snapshot import FENCING, GUEST, INFINITY, ClusterSnapshot, FailedOperation
+from kvmha.policy.cluster.cluster_snapshot import REDUCED as DEGRADED
+from kvmha.policy.cluster.stopped_resources import StoppedResource
+from kvmha.policy.guests import run_state
+from kvmha.policy.guests.guest_state import HANGS, PAUSED_ON_PURPOSE, STUCK
+from kvmha.policy.guests.run_state import ClusterGuest, LibvirtAnswers
 from kvmha.policy.placement.node_attributes import has_unchecked_pages
 from kvmha.policy.protection.guests import as_watched
 from kvmha.policy.protection.records import (
@@ -26,8 +24,6 @@ from kvmha.policy.protection.records import (
     ProtectionPoint,
     format_first_three,
 )
-from kvmha.policy.run_state import ClusterGuest, LibvirtAnswers
-from kvmha.policy.stopped_resources import StoppedResource
 from kvmha.remedy import advise, join, with_remedy
 
 if TYPE_CHECKING:

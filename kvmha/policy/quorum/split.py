@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from kvmha.policy.formats import format_list
 from kvmha.policy.quorum.votes import (
     Part,
     QuorumRules,
@@ -21,6 +20,7 @@ from kvmha.policy.quorum.votes import (
     sort_by_nodeid,
     whole_cluster,
 )
+from kvmha.policy.values.formats import format_list
 from kvmha.record import Record
 
 

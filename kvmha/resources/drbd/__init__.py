@@ -26,13 +26,13 @@ from kvmha.host import CommandError, CommandTimeout
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import Agent, OcfError
 from kvmha.ocf.spec import Action
-from kvmha.policy import replica
+from kvmha.policy.drbd import replica
 from kvmha.resources.drbd import lasting_file, peer_data_store, promotion_score, replica_state
 from kvmha.resources.drbd.params import PARAMS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.policy.promotion import PromotionScore
+    from kvmha.policy.drbd.promotion import PromotionScore
     from kvmha.resources.drbd.replica_state import ReplicaState
 
 

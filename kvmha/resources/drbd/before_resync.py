@@ -19,8 +19,8 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.ocf import state_file
 from kvmha.ocf.report import Report
-from kvmha.policy import peer_data
-from kvmha.policy.replica import INCONSISTENT
+from kvmha.policy.drbd import peer_data
+from kvmha.policy.drbd.replica import INCONSISTENT
 from kvmha.resources.drbd import handler_call, lasting_file, peer_data_store, replica_state, split_brain_mark
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, generation

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha import HELD_ROLE_PREFIX, PROMOTION_SCORE_PREFIX
 from kvmha.host import CommandError
-from kvmha.policy.peer_data import SURE_AFTER_S, WENT_ON, NodeView, find_node_view
+from kvmha.policy.drbd.peer_data import SURE_AFTER_S, WENT_ON, NodeView, find_node_view
 from kvmha.resources.drbd import shared_answer
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import attrd_updater, crm_mon
@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from kvmha.ocf.agent import Agent
-    from kvmha.policy.cluster_snapshot import ShownRole
-    from kvmha.policy.peer_data import PeerDataAccount
-    from kvmha.policy.replica import Replica
+    from kvmha.policy.cluster.cluster_snapshot import ShownRole
+    from kvmha.policy.drbd.peer_data import PeerDataAccount
+    from kvmha.policy.drbd.replica import Replica
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
 
 LIMIT = 15.0

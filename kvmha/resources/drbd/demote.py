@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.host import CommandFailed
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.replica import Replica
+from kvmha.policy.drbd.replica import Replica
 from kvmha.resources.drbd import openers, replica_state
 from kvmha.tools.drbd import commands
 

@@ -11,9 +11,9 @@ from __future__ import annotations
 from kvmha.host import CommandError
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
-from kvmha.policy import dual_primary_rules
-from kvmha.policy.dual_primary_rules import SOURCE, TARGET
-from kvmha.policy.replica import CONNECTED, STANDALONE, dual_primary_mark
+from kvmha.policy.drbd import dual_primary_rules
+from kvmha.policy.drbd.dual_primary_rules import SOURCE, TARGET
+from kvmha.policy.drbd.replica import CONNECTED, STANDALONE, dual_primary_mark
 from kvmha.resources.drbd import cluster_nodes, replica_state
 from kvmha.tools.drbd import commands
 
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.ocf.agent import Agent
-    from kvmha.policy.dual_primary_rules import MigrationSide
-    from kvmha.policy.peer_data import NodeView
-    from kvmha.policy.replica import Peer, Replica
+    from kvmha.policy.drbd.dual_primary_rules import MigrationSide
+    from kvmha.policy.drbd.peer_data import NodeView
+    from kvmha.policy.drbd.replica import Peer, Replica
 
     WhyNot = Callable[[Replica, Optional[Peer], Optional[tuple[NodeView, ...]]], Optional[str]]
 

@@ -25,9 +25,9 @@ import sys
 
 from kvmha.host import CommandError, Host
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy import peer_fencing
-from kvmha.policy.peer_data import is_same_node
-from kvmha.policy.peer_fencing import HANDLER_ERROR, OUTDATED
+from kvmha.policy.drbd import peer_fencing
+from kvmha.policy.drbd.peer_data import is_same_node
+from kvmha.policy.drbd.peer_fencing import HANDLER_ERROR, OUTDATED
 from kvmha.resources.drbd import dual_primary, peer_data_store, shared_answer, unfence_peer
 from kvmha.resources.drbd.fencing_cases import query_limit, read_replicas
 from kvmha.resources.drbd.fencing_queue import FencingQueue, Request
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from typing import Literal, NoReturn
 
-    from kvmha.policy.replica import Replica
+    from kvmha.policy.drbd.replica import Replica
 
     HandlerAct = Literal["fence", "release"]
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from kvmha.host import CommandError
-from kvmha.policy import peer_fencing, promotion
-from kvmha.policy.peer_data import find_node_view, is_same_node
-from kvmha.policy.replica import PRIMARY
+from kvmha.policy.drbd import peer_fencing, promotion
+from kvmha.policy.drbd.peer_data import find_node_view, is_same_node
+from kvmha.policy.drbd.replica import PRIMARY
 from kvmha.resources.drbd import (
     cluster_nodes,
     dual_primary,
@@ -22,8 +22,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from kvmha.policy.peer_data import NodeView
-    from kvmha.policy.replica import Replica
+    from kvmha.policy.drbd.peer_data import NodeView
+    from kvmha.policy.drbd.replica import Replica
     from kvmha.resources.drbd.fencing_queue import Request
     from kvmha.resources.drbd.handler_call import HandlerCall
     from kvmha.tools.pacemaker.crm_mon import ClusterStatus

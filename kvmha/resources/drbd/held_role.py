@@ -24,9 +24,9 @@ from kvmha.host import CommandError
 from kvmha.ocf import codes
 from kvmha.ocf.agent import Agent, OcfError
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy.dual_primary_rules import SOURCE, TARGET, has_promoted_peer
-from kvmha.policy.peer_data import is_left_behind
-from kvmha.policy.promotion_steps import PromotionProgress
+from kvmha.policy.drbd.dual_primary_rules import SOURCE, TARGET, has_promoted_peer
+from kvmha.policy.drbd.peer_data import is_left_behind
+from kvmha.policy.drbd.promotion_steps import PromotionProgress
 from kvmha.resources.drbd import (
     cluster_nodes,
     demote,
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.ocf.report import Report
-    from kvmha.policy.replica import Replica
+    from kvmha.policy.drbd.replica import Replica
 
 LIMIT = 60.0
 """Seconds for a promotion or a demotion that no action of the cluster bounds."""

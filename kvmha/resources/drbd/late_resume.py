@@ -11,7 +11,7 @@ import contextlib
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy.peer_fencing import FENCED, OUTDATED
+from kvmha.policy.drbd.peer_fencing import FENCED, OUTDATED
 from kvmha.resources.drbd import fencing_queue, replica_state
 from kvmha.resources.drbd.fencing_cases import query_limit
 from kvmha.resources.drbd.fencing_queue import Request
@@ -24,7 +24,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.ocf.agent import Agent
-    from kvmha.policy.replica import Replica
+    from kvmha.policy.drbd.replica import Replica
 
 STATE_FILE = ("drbd-fencing-wait", "check")
 """Until when the monitors leave the check to the one that has begun the last."""

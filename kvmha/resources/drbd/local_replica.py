@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.policy.peer_data import BEHIND, PARTED, PeerDataAccount
-from kvmha.policy.redundancy import Redundancy, judge_redundancy
-from kvmha.policy.replica import Replica
-from kvmha.policy.split_brain import SplitReplica
+from kvmha.policy.drbd.peer_data import BEHIND, PARTED, PeerDataAccount
+from kvmha.policy.drbd.redundancy import Redundancy, judge_redundancy
+from kvmha.policy.drbd.replica import Replica
+from kvmha.policy.drbd.split_brain import SplitReplica
 from kvmha.resources.drbd import peer_data_store, split_brain_mark
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration, generation

@@ -7,7 +7,7 @@ promotion. No mark or record that cannot be written holds that up.
 from __future__ import annotations
 
 from kvmha.host import CommandError, CommandFailed
-from kvmha.policy.peer_fencing import CLAIM, CONSTRAIN, FENCE_PEER, FENCED, GIVE_UP, STEP_DOWN
+from kvmha.policy.drbd.peer_fencing import CLAIM, CONSTRAIN, FENCE_PEER, FENCED, GIVE_UP, STEP_DOWN
 from kvmha.resources.drbd import migrating_guest, peer_data_store, unfence_peer
 from kvmha.resources.drbd.fencing_cases import gather_cases, query_limit
 from kvmha.tools.pacemaker import promotion_constraints, stonith_admin

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from kvmha.host import Host
     from kvmha.ocf.agent import Agent
-    from kvmha.policy.replica import Replica
+    from kvmha.policy.drbd.replica import Replica
 
     Place = Literal["here", "absent", "sent", "in transit", "unknown"]
     """See ``decide_peer_fencing``."""

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from kvmha.host import CommandError
 from kvmha.ocf import codes, state_file
-from kvmha.policy import peer_data
-from kvmha.policy.dual_primary_rules import has_promoted_peer
-from kvmha.policy.replica import STANDALONE
+from kvmha.policy.drbd import peer_data
+from kvmha.policy.drbd.dual_primary_rules import has_promoted_peer
+from kvmha.policy.drbd.replica import STANDALONE
 from kvmha.resources.drbd import peer_data_store, promotion_score, replica_state
 
 TYPE_CHECKING = False

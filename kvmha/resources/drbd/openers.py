@@ -6,13 +6,13 @@ import functools
 
 from kvmha import COPY_MARK, DRBD_MAJOR
 from kvmha.host import SIGKILL
-from kvmha.policy.formats import format_first
+from kvmha.policy.values.formats import format_first
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.ocf.agent import Agent
-    from kvmha.policy.replica import Replica
+    from kvmha.policy.drbd.replica import Replica
 
 NAMED_OPENERS = 3
 """The number of openers that a message names."""

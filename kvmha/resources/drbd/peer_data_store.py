@@ -6,7 +6,7 @@ that comes back alone has an old copy; and not in DRBD's metadata, which have no
 
 from __future__ import annotations
 
-from kvmha.policy.peer_data import JUMP_S, STANDINGS, UNSEEN, PeerDataAccount, PeerKnowledge
+from kvmha.policy.drbd.peer_data import JUMP_S, STANDINGS, UNSEEN, PeerDataAccount, PeerKnowledge
 from kvmha.resources.drbd import lasting_file
 
 TYPE_CHECKING = False
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     from kvmha.host import Host
-    from kvmha.policy.replica import DrbdRole
+    from kvmha.policy.drbd.replica import DrbdRole
 
 FOLDER = "/var/lib/kvmha/drbd"
 
@@ -140,7 +140,7 @@ def render(account: PeerDataAccount) -> str:
 
 def accept_loss(host: Host, resource: str, peers: tuple[str, ...], *, life: str, now: float) -> None:
     """Record that an administrator has chosen this node's data over those of these peers. Raises OSError."""
-    from kvmha.policy.peer_data import accept_data_loss
+    from kvmha.policy.drbd.peer_data import accept_data_loss
 
     write(host, resource, accept_data_loss(read(host, resource), peers, life=life, now=now))
     wait_for_disk(host, resource, COMMAND_WAIT_S)
@@ -148,7 +148,7 @@ def accept_loss(host: Host, resource: str, peers: tuple[str, ...], *, life: str,
 
 def give_up_data(host: Host, resource: str, peers: tuple[str, ...], now: float) -> None:
     """Record that an administrator has given up this node's data for those of these peers. Raises OSError."""
-    from kvmha.policy import peer_data
+    from kvmha.policy.drbd import peer_data
 
     write(host, resource, peer_data.give_up_data(read(host, resource), peers, now=now))
     wait_for_disk(host, resource, COMMAND_WAIT_S)
@@ -156,7 +156,7 @@ def give_up_data(host: Host, resource: str, peers: tuple[str, ...], now: float) 
 
 def set_behind_fenced(host: Host, resource: str, peers: tuple[str, ...], now: float) -> None:
     """Record that these peers were fenced or excluded while this node had current data. Raises OSError."""
-    from kvmha.policy.peer_data import mark_behind
+    from kvmha.policy.drbd.peer_data import mark_behind
 
     account = read(host, resource)
     behind = mark_behind(account, peers, now=now)

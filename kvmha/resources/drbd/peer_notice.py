@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.peer_data import LEFT
+from kvmha.policy.drbd.peer_data import LEFT
 from kvmha.resources.drbd import cluster_nodes, replica_state
 
 TYPE_CHECKING = False

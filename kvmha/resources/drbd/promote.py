@@ -7,9 +7,9 @@ import contextlib
 from kvmha.host import CommandFailed, Completed
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.policy import promotion
-from kvmha.policy import promotion_steps as steps
-from kvmha.policy.promotion_steps import PromotionProgress
+from kvmha.policy.drbd import promotion
+from kvmha.policy.drbd import promotion_steps as steps
+from kvmha.policy.drbd.promotion_steps import PromotionProgress
 from kvmha.resources.drbd import dual_primary, peer_notice, promotion_score, replica_state
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from typing import Any
 
     from kvmha.ocf.agent import Agent
-    from kvmha.policy.promotion_steps import PromotionAct
-    from kvmha.policy.replica import Replica
+    from kvmha.policy.drbd.promotion_steps import PromotionAct
+    from kvmha.policy.drbd.replica import Replica
     from kvmha.resources.drbd.replica_state import ReplicaState
 
 RETRY_INTERVAL = 0.2

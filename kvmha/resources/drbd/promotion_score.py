@@ -7,8 +7,8 @@ import posix
 from kvmha import DUAL_PRIMARY_MARKS, HELD_MARKS, LACKS_DATA_MARK, PROMOTION_SCORE_PREFIX
 from kvmha.host import CommandError
 from kvmha.ocf import state_file
-from kvmha.policy import promotion
-from kvmha.policy.promotion import FAILED_IN_USE, PromotionScore, PromotionScores
+from kvmha.policy.drbd import promotion
+from kvmha.policy.drbd.promotion import FAILED_IN_USE, PromotionScore, PromotionScores
 from kvmha.resources.drbd import replica_state
 
 TYPE_CHECKING = False

@@ -19,9 +19,9 @@ from kvmha import FAILED_DISK_MARKS, FENCE_MARKS, SPLIT_BRAIN_MARKS
 from kvmha.host import CommandError
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
-from kvmha.policy import peer_data
-from kvmha.policy.peer_data import NodeView, PeerDataAccount
-from kvmha.policy.replica import STANDALONE, UP_TO_DATE, Peer, Replica
+from kvmha.policy.drbd import peer_data
+from kvmha.policy.drbd.peer_data import NodeView, PeerDataAccount
+from kvmha.policy.drbd.replica import STANDALONE, UP_TO_DATE, Peer, Replica
 from kvmha.record import Record
 from kvmha.resources.drbd import lasting_file, peer_data_store
 from kvmha.tools import drbd

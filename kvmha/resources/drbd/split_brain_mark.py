@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from typing import NoReturn
 
     from kvmha.ocf.agent import Agent
-    from kvmha.policy.replica import Replica
+    from kvmha.policy.drbd.replica import Replica
 
 TIMEOUT = 45.0
 """Seconds for the alerts."""

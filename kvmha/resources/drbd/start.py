@@ -6,7 +6,7 @@ from kvmha import FAILED_DISK_MARKS
 from kvmha.host import CommandError, CommandFailed, CommandMissing, CommandTimeout
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.replica import DISK_PASSING, STANDALONE, Replica
+from kvmha.policy.drbd.replica import DISK_PASSING, STANDALONE, Replica
 from kvmha.resources.drbd import (
     before_resync,
     demote,

@@ -6,7 +6,7 @@ from kvmha import HELD_MARKS
 from kvmha.host import CommandError, CommandFailed
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.replica import PRIMARY
+from kvmha.policy.drbd.replica import PRIMARY
 from kvmha.resources.drbd import (
     cluster_nodes,
     demote,
@@ -21,7 +21,7 @@ from kvmha.tools.drbd import commands
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.ocf.agent import Agent
-    from kvmha.policy.replica import Replica
+    from kvmha.policy.drbd.replica import Replica
 
 RETRY_INTERVAL = 0.5
 """Seconds between two attempts."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from kvmha import FENCE_MARKS
 from kvmha.host import CommandError
-from kvmha.policy.dual_primary_rules import has_promoted_peer
+from kvmha.policy.drbd.dual_primary_rules import has_promoted_peer
 from kvmha.resources.drbd import lasting_file
 from kvmha.tools.pacemaker import promotion_constraints
 
@@ -16,7 +16,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
     from kvmha.ocf.agent import Agent
-    from kvmha.policy.replica import Peer, Replica
+    from kvmha.policy.drbd.replica import Peer, Replica
 
 LIMIT = 10.0
 """Seconds for one command of the cluster."""

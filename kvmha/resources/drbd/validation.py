@@ -5,8 +5,8 @@ from __future__ import annotations
 from kvmha.host import CommandMissing
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.peer_data import find_node_view
-from kvmha.policy.promotion import parse_scores
+from kvmha.policy.drbd.peer_data import find_node_view
+from kvmha.policy.drbd.promotion import parse_scores
 from kvmha.resources.drbd import cluster_nodes, replica_state
 from kvmha.tools import drbd
 from kvmha.tools.drbd import configuration

@@ -21,14 +21,14 @@ from __future__ import annotations
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import Agent, OcfError
 from kvmha.ocf.spec import Action
-from kvmha.policy.network_links import is_link_local, split_zone
+from kvmha.policy.networks.network_links import is_link_local, split_zone
 from kvmha.resources.floating_ip import monitor
 from kvmha.resources.floating_ip.params import PARAMS
 from kvmha.tools.network import rtnetlink
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.policy.network_links import Address, Link
+    from kvmha.policy.networks.network_links import Address, Link
 
 LOOPBACK_INDEX = 1
 """The index of the loopback link in every network namespace (LOOPBACK_IFINDEX in net/flow.h)."""

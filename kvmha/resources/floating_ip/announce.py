@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from kvmha.policy.network_links import split_zone
+from kvmha.policy.networks.network_links import split_zone
 from kvmha.tools.network import neighbour, rtnetlink
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.policy.network_links import Address, Link
+    from kvmha.policy.networks.network_links import Address, Link
     from kvmha.resources.floating_ip import FloatingIP
     from kvmha.tools.network.neighbour import AddressClaim, ArpPort, NdpPort
 

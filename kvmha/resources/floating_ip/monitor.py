@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from kvmha.ocf import codes
-from kvmha.policy import network_links
+from kvmha.policy.networks import network_links
 from kvmha.tools.network import rtnetlink
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.policy.network_links import Address, Link
+    from kvmha.policy.networks.network_links import Address, Link
     from kvmha.resources.floating_ip import FloatingIP
 
 POLL = 0.05

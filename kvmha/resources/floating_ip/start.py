@@ -5,9 +5,9 @@ from __future__ import annotations
 from kvmha.host import CommandError, CommandFailed
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.policy import network_links
-from kvmha.policy.address_ranges import is_in_network
-from kvmha.policy.network_links import Address, Link
+from kvmha.policy.networks import network_links
+from kvmha.policy.networks.address_ranges import is_in_network
+from kvmha.policy.networks.network_links import Address, Link
 from kvmha.resources.floating_ip import announce, monitor, stop
 from kvmha.tools.network import ip, rtnetlink
 
@@ -183,7 +183,7 @@ def _wait_for_service(agent: FloatingIP) -> None:
     text = agent.param("start_probe")
     if not text:
         return
-    from kvmha.policy.secret_names import hide_addresses
+    from kvmha.policy.cluster.secret_names import hide_addresses
     from kvmha.tools.network import service_probe
 
     service = service_probe.parse(text)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.host import CommandError
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.network_links import Address, is_link_local
+from kvmha.policy.networks.network_links import Address, is_link_local
 from kvmha.tools.network import conntrack, ip, rtnetlink
 
 TYPE_CHECKING = False

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.policy import network_links
-from kvmha.policy.address_ranges import can_be_taken_over
+from kvmha.policy.networks import network_links
+from kvmha.policy.networks.address_ranges import can_be_taken_over
 from kvmha.tools.network import rtnetlink
 
 TYPE_CHECKING = False
@@ -105,7 +105,7 @@ def _check_errors(agent: FloatingIP, address: bytes) -> list[str]:
     elif gateway and packed_gateway == address:
         errors.append(f'check_gateway="{gateway}" is the address itself')
     if probe:
-        from kvmha.policy.secret_names import hide_addresses
+        from kvmha.policy.cluster.secret_names import hide_addresses
         from kvmha.tools.network import service_probe
 
         shown = hide_addresses(probe)

@@ -21,8 +21,8 @@ from kvmha import HELD_MARKS
 from kvmha.ocf import codes
 from kvmha.ocf.agent import Agent, OcfError
 from kvmha.ocf.spec import Action
-from kvmha.policy import guest_state
-from kvmha.policy.guest import GuestIdentity, GuestState
+from kvmha.policy.guests import guest_state
+from kvmha.policy.guests.guest import GuestIdentity, GuestState
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.resources.virtual_domain.params import PARAMS
 from kvmha.resources.virtual_domain.started_domains import StartedDomain
@@ -31,8 +31,8 @@ from kvmha.tools.qemu import qemu_process
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.resources.virtual_domain.definition import Definition
-    from kvmha.resources.virtual_domain.drbd_disks import DrbdDisks
-    from kvmha.resources.virtual_domain.start_wait import StartWait
+    from kvmha.resources.virtual_domain.disks.drbd_disks import DrbdDisks
+    from kvmha.resources.virtual_domain.starting.start_wait import StartWait
     from kvmha.tools.libvirt import Libvirt
 
 CODES = {
@@ -80,7 +80,7 @@ class VirtualDomain(Agent):
         if self.env.check_level < 10:
             validation.warn_of_definition(self)
         elif self.env.check_level >= 20:
-            from kvmha.resources.virtual_domain.dry_start import DryStart
+            from kvmha.resources.virtual_domain.starting.dry_start import DryStart
 
             DryStart(self).run()
         else:
@@ -114,7 +114,7 @@ class VirtualDomain(Agent):
             self.record_stale(guest, is_stale=False)
         is_paused_by_user = status.state == "paused" and status.reason == "user"
         if is_paused_by_user:
-            from kvmha.resources.virtual_domain import site_departure
+            from kvmha.resources.virtual_domain.stopping import site_departure
 
             status_xml = qemu_process.read_status_xml(self.host, guest)
             if site_departure.is_under_way(self) or qemu_process.parse_shutdown_mark(status_xml):
@@ -127,7 +127,7 @@ class VirtualDomain(Agent):
             if code is not None:
                 return code
         if is_paused_by_user and self.param("definition"):
-            from kvmha.resources.virtual_domain import disk_move
+            from kvmha.resources.virtual_domain.disks import disk_move
 
             code = disk_move.monitor_paused(self, guest)
             if code is not None:
@@ -135,12 +135,12 @@ class VirtualDomain(Agent):
         if self.param("on_ioerror") == guest_state.RESUME and status.state in guest_state.AWAKE:
             started_domains.forget_resume(self.host, self.env.instance)
         if status.state in guest_state.AWAKE and self.host.exists(f"{qemu_process.STUCK_MARKS}/{guest.name}"):
-            from kvmha.resources.virtual_domain import hung_qemu
+            from kvmha.resources.virtual_domain.monitoring import hung_qemu
 
             if reason := hung_qemu.describe_stuck(self, guest, status.pid):
                 return self.degraded(reason)
         if self.env.check_level >= 10 and status.state in guest_state.AWAKE:
-            from kvmha.resources.virtual_domain import deep_monitor
+            from kvmha.resources.virtual_domain.monitoring import deep_monitor
 
             return deep_monitor.monitor_deeply(self, guest, status.pid)
         code = self.report_state(guest, status)
@@ -151,7 +151,7 @@ class VirtualDomain(Agent):
             return self.degraded(f"{guest.label} is frozen: its QEMU is stopped by a signal (kill -CONT {status.pid})")
         code = self.monitor_surroundings(guest, started)
         if code == codes.SUCCESS and qemu_process.is_main_loop_waiting(self.host, status.pid, process):
-            from kvmha.resources.virtual_domain import hung_qemu
+            from kvmha.resources.virtual_domain.monitoring import hung_qemu
 
             return hung_qemu.monitor_main_loop(self, guest, status.pid)
         return code
@@ -166,13 +166,13 @@ class VirtualDomain(Agent):
 
     def find_fencing_wait(self) -> str:
         """Return that I/O waits for a fencing, or did so a moment ago; or nothing."""
-        from kvmha.resources.virtual_domain import drbd_disks
+        from kvmha.resources.virtual_domain.disks import drbd_disks
 
         return drbd_disks.find_fencing_wait(self)
 
     def find_shared_fault(self, guest: GuestIdentity) -> str:
         """Return such a fault that takes commands to find, right before a restart: a storage that is full, or lost."""
-        from kvmha.resources.virtual_domain import storage_faults
+        from kvmha.resources.virtual_domain.monitoring import storage_faults
 
         return storage_faults.find_shared_fault(self, qemu_process.read_status_xml(self.host, guest))
 
@@ -195,9 +195,9 @@ class VirtualDomain(Agent):
             firmware_error = firmware_watch.start_due_copy(self)
         if disks != (started.disks if started is not None else ""):
             if self.param("definition"):
-                from kvmha.resources.virtual_domain.moved_disks import compare
+                from kvmha.resources.virtual_domain.disks.moved_disks import compare
             else:
-                from kvmha.resources.virtual_domain.running_disks import compare
+                from kvmha.resources.virtual_domain.disks.running_disks import compare
             code = compare(self, guest, disks)
         if code == codes.SUCCESS and started is not None and started.wrong:
             restart_errors = self.record_restart_errors(started)
@@ -211,13 +211,13 @@ class VirtualDomain(Agent):
 
     def start(self) -> int:
         """Start the guest from its definition, unless a check refuses it, and return when it runs."""
-        from kvmha.resources.virtual_domain import start
+        from kvmha.resources.virtual_domain.starting import start
 
         return start.start_guest(self)
 
     def stop(self) -> int:
         """Stop the guest: by its own shutdown, else by force; succeed only on proof of absence."""
-        from kvmha.resources.virtual_domain import stop
+        from kvmha.resources.virtual_domain.stopping import stop
 
         stop.stop_guest(self)
         return codes.SUCCESS
@@ -225,7 +225,7 @@ class VirtualDomain(Agent):
     def migrate_to(self) -> int:
         """Migrate the guest live to the target, or leave it running here and say why."""
         from kvmha.resources.virtual_domain import guest_name
-        from kvmha.resources.virtual_domain.migrate_to import GuestMigration
+        from kvmha.resources.virtual_domain.migration.migrate_to import GuestMigration
 
         target = self.env.migrate_target
         if not target:
@@ -242,7 +242,7 @@ class VirtualDomain(Agent):
 
         A wrong tuning parameter does not fail it: that would stop a guest which runs well.
         """
-        from kvmha.resources.virtual_domain import migrate_from
+        from kvmha.resources.virtual_domain.migration import migrate_from
 
         code = migrate_from.take_over_guest(self)
         if self.param("drbd_resources"):
@@ -273,7 +273,7 @@ class VirtualDomain(Agent):
 
     def drbd_disks(self) -> DrbdDisks:
         """Return the DRBD disks whose Primary roles the guest holds."""
-        from kvmha.resources.virtual_domain.drbd_disks import DrbdDisks
+        from kvmha.resources.virtual_domain.disks.drbd_disks import DrbdDisks
 
         return DrbdDisks(self)
 
@@ -374,7 +374,7 @@ class VirtualDomain(Agent):
 
         if not self.host.exists(state_file.path(guest_state.WAIT_FILE, self.env.instance)):
             return None
-        from kvmha.resources.virtual_domain.start_wait import StartWait
+        from kvmha.resources.virtual_domain.starting.start_wait import StartWait
 
         return StartWait(self, guest)
 
@@ -386,7 +386,8 @@ class VirtualDomain(Agent):
     def report_state(self, guest: GuestIdentity, state: GuestState) -> int:
         """Return the exit code for a state, and write the exit reason unless all is well."""
         if (state.state, state.reason) == guest_state.IO_ERROR:
-            from kvmha.resources.virtual_domain import domain_jobs, io_error
+            from kvmha.resources.virtual_domain.migration import domain_jobs
+            from kvmha.resources.virtual_domain.monitoring import io_error
 
             backup_code = domain_jobs.monitor_backup(self, guest)
             return io_error.IoErrorMonitor(self, guest, state).run() if backup_code is None else backup_code
@@ -407,7 +408,7 @@ class VirtualDomain(Agent):
         elif guest_state.is_paused_by_operation(state):
             state, operation = qemu_process.read_operation(self.host, guest) or (state, None)
             if operation == "migration in":
-                from kvmha.resources.virtual_domain import incoming_copy
+                from kvmha.resources.virtual_domain.migration import incoming_copy
 
                 operation = "" if incoming_copy.is_abandoned(self, state.pid) else operation
         names = guest_state.StateSettings._fields
@@ -444,7 +445,7 @@ class VirtualDomain(Agent):
                 f"{guest.name}: its start here may still be under way: libvirt has not answered the request",
             )
         if self.env.interval and self.read_started() is not None:
-            from kvmha.resources.virtual_domain import guest_end
+            from kvmha.resources.virtual_domain.monitoring import guest_end
 
             return guest_end.monitor_ended(self, guest)
         return codes.NOT_RUNNING

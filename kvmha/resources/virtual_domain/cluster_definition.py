@@ -18,7 +18,7 @@ from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.policy.guest import GuestIdentity
+    from kvmha.policy.guests.guest import GuestIdentity
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.storage.definition_copies import NodeCopy
     from kvmha.tools.pacemaker.guest_definitions import StoredDefinition

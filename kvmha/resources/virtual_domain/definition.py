@@ -10,7 +10,7 @@ from __future__ import annotations
 from kvmha.host import NOTE_LIMIT_S, CommandTimeout
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.store.files import KNOWN_GUESTS
@@ -19,7 +19,7 @@ from kvmha.tools.domain import DomainXmlError, parse_identity
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.resources.virtual_domain import VirtualDomain
-    from kvmha.resources.virtual_domain.migration_parameters import HasParameters
+    from kvmha.resources.virtual_domain.migration.migration_parameters import HasParameters
     from kvmha.storage.definition_copies import NodeCopy
 
 READ_LIMIT = 10.0

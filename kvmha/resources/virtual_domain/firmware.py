@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import contextlib
 
-from kvmha import dates
 from kvmha.firmware import paths
-from kvmha.host import CommandError
+from kvmha.host import CommandError, dates
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.remedy import without_subject
-from kvmha.resources.virtual_domain import migration_parameters
 from kvmha.resources.virtual_domain.firmware_watch import FILE, RETRY_S, STATE_FILE, paths_of, read_stamp
+from kvmha.resources.virtual_domain.migration import migration_parameters
 from kvmha.tools.qemu import qemu_process
 
 TYPE_CHECKING = False
@@ -19,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from kvmha.firmware.state import GuestFirmware
-    from kvmha.policy.guest import GuestIdentity
+    from kvmha.policy.guests.guest import GuestIdentity
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.definition import Definition
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha import alert
-from kvmha.resources.virtual_domain import peer_check
+from kvmha.resources.virtual_domain.starting import peer_check
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

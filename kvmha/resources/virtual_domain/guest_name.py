@@ -18,7 +18,7 @@ from __future__ import annotations
 from kvmha.host import CommandTimeout
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.resources.virtual_domain import definition, started_domains
 from kvmha.tools.qemu import qemu_process
 
@@ -52,7 +52,7 @@ def current_identity(agent: VirtualDomain, guest: GuestIdentity) -> GuestIdentit
     if configured is None:
         return guest
     if not qemu_process.is_same_guest(configured, namesake):
-        from kvmha.resources.virtual_domain import running_disks
+        from kvmha.resources.virtual_domain.disks import running_disks
 
         if not running_disks.is_shared(agent, namesake):
             return guest

@@ -17,11 +17,11 @@ from typing import NoReturn
 from kvmha.host import CommandError, Host
 from kvmha.ocf.agent import OcfError
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy.dual_primary_rules import TARGET
+from kvmha.policy.drbd.dual_primary_rules import TARGET
 from kvmha.resources.drbd import dual_primary
 from kvmha.resources.drbd.held_role import HeldRole
-from kvmha.resources.virtual_domain import snapshot_revert
-from kvmha.resources.virtual_domain.drbd_disks import HOOK_PREFIX, for_each
+from kvmha.resources.virtual_domain.disks import snapshot_revert
+from kvmha.resources.virtual_domain.disks.drbd_disks import HOOK_PREFIX, for_each
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.network import bridges
 from kvmha.tools.qemu import qemu_process

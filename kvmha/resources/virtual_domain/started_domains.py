@@ -5,8 +5,8 @@ The files lie below /run: they do not survive a reboot, as the guests do not.
 
 from __future__ import annotations
 
-from kvmha.policy.guest import GuestIdentity, GuestState
-from kvmha.policy.guest_state import RESUMED_FILE
+from kvmha.policy.guests.guest import GuestIdentity, GuestState
+from kvmha.policy.guests.guest_state import RESUMED_FILE
 from kvmha.record import Record
 from kvmha.tools.qemu import qemu_process
 

@@ -86,7 +86,7 @@ def _read_rbd(host: Host, status_xml: str, name: str, limit: float) -> None:
 
 
 def _report_full_pool(agent: VirtualDomain, status_xml: str, target: str) -> str:
-    from kvmha.resources.virtual_domain import storage_faults
+    from kvmha.resources.virtual_domain.monitoring import storage_faults
 
     return storage_faults.report_full_pool(agent, status_xml, target)
 

@@ -5,15 +5,15 @@ from __future__ import annotations
 from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.resources.virtual_domain import migration_parameters
 from kvmha.resources.virtual_domain.definition import parse_domain
-from kvmha.resources.virtual_domain.stop import shutdown_mode_errors
+from kvmha.resources.virtual_domain.migration import migration_parameters
+from kvmha.resources.virtual_domain.stopping.stop import shutdown_mode_errors
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from kvmha.policy.guest import GuestIdentity
+    from kvmha.policy.guests.guest import GuestIdentity
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.definition import Definition
     from kvmha.tools.libvirt import Libvirt
@@ -38,7 +38,7 @@ def parameter_errors(agent: VirtualDomain) -> list[str]:
 def _probe_errors(agent: VirtualDomain) -> list[str]:
     probe = agent.param("service_probe")
     if probe:
-        from kvmha.policy.secret_names import hide_addresses
+        from kvmha.policy.cluster.secret_names import hide_addresses
         from kvmha.tools.network import service_probe
 
         try:
@@ -107,7 +107,7 @@ def _image_errors(agent: VirtualDomain) -> list[str]:
 
 def check_node(agent: VirtualDomain, is_awaited: Callable[[str], bool] = lambda _path: False) -> None:
     """Raise OcfError if this node lacks a program or path that the parameters need, but for paths that come later."""
-    from kvmha.resources.virtual_domain import overlay
+    from kvmha.resources.virtual_domain.disks import overlay
     from kvmha.tools.pacemaker import csync2
 
     programs = overlay.needed_programs(agent)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.thin_room import Space
+from kvmha.policy.disks.thin_room import Space
 from kvmha.record import Record
 
 _COLUMNS = ("dmsetup", "info", "--columns", "--noheadings", "--options")

@@ -6,8 +6,8 @@ import json
 from collections.abc import Iterable
 
 from kvmha.host import CommandError, Host
-from kvmha.policy import thin_layout
-from kvmha.policy.thin_layout import ThinLayout
+from kvmha.policy.disks import thin_layout
+from kvmha.policy.disks.thin_layout import ThinLayout
 from kvmha.record import Record
 from kvmha.tools.block import block_device, dmsetup, lvm
 from kvmha.tools.block.dmsetup import PoolSpace

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from kvmha.host import CommandError, CommandTimeout, ending_with_us
-from kvmha.policy.pools import PoolUse
+from kvmha.policy.disks.pools import PoolUse
 from kvmha.remedy import with_remedy
 from kvmha.tools.packages.package_names import advise_install
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 from kvmha.host import Host
-from kvmha.policy.node_facts import RoundTrip
+from kvmha.policy.hosts.node_facts import RoundTrip
 
 PREFIX = "runtime.config.totem."
 ARGV = ("corosync-cmapctl", PREFIX)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from xml.etree.ElementTree import Element
 
-from kvmha.policy.migration_devices import GuestDevice
+from kvmha.policy.migration.migration_devices import GuestDevice
 from kvmha.tools.domain import QEMU_ARGUMENTS, parse_tree
 from kvmha.tools.domain.disks import PATH_ATTRIBUTES, read_disks
 

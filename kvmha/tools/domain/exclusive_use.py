@@ -6,7 +6,7 @@ import posixpath
 from collections.abc import Iterable, Iterator
 from xml.etree.ElementTree import Element
 
-from kvmha.policy.guest_claims import ADDRESS, ON_NODE, READS, SHARES, STANDS_ON, WRITES, Claim
+from kvmha.policy.guests.guest_claims import ADDRESS, ON_NODE, READS, SHARES, STANDS_ON, WRITES, Claim
 from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree
 from kvmha.tools.domain.disks import Disk, Image
 from kvmha.tools.domain.needs import find_host_devices

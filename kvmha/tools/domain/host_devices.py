@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy import normalize
+from kvmha.policy.guests import normalize
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute, parse_number
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
-from kvmha.policy.foreign_machine import Card, Drive, Machine, PciAddress, printable
-from kvmha.policy.vlan_bridges import name_bridge
+from kvmha.policy.imports.foreign_machine import Card, Drive, Machine, PciAddress, printable
+from kvmha.policy.networks.vlan_bridges import name_bridge
 from kvmha.tools.domain import slot_numbers
 from kvmha.tools.domain.proof_definition import AGENT
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from xml.etree.ElementTree import Element
 
-from kvmha.policy import vlan_bridges
+from kvmha.policy.networks import vlan_bridges
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute, parse_number, parse_tree
 from kvmha.tools.domain.editor import (

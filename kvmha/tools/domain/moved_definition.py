@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from xml.etree.ElementTree import Element
 
-from kvmha.policy import vlan_bridges
+from kvmha.policy.networks import vlan_bridges
 from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.disk_elements import STORAGE_PARTS
 from kvmha.tools.domain.disks import read_disk

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from xml.etree.ElementTree import Element
 
-from kvmha.policy import normalize
-from kvmha.policy.guest_needs import GuestNeeds
+from kvmha.policy.guests import normalize
+from kvmha.policy.guests.guest_needs import GuestNeeds
 from kvmha.tools.domain import parse_number, parse_tree
 from kvmha.tools.domain.disks import read_disks
 from kvmha.tools.domain.host_devices import list_host_devices, name_source

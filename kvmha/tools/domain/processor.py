@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from xml.etree import ElementTree
 
-from kvmha.policy.processors import CUSTOM, UNCHECKED_MODES, Cpu
+from kvmha.policy.hosts.processors import CUSTOM, UNCHECKED_MODES, Cpu
 from kvmha.tools.domain import parse_number, parse_tree
 from kvmha.tools.domain.editor import (
     DomainEditor,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.migrated_guest import GuestTraits
+from kvmha.policy.migration.migrated_guest import GuestTraits
 from kvmha.tools.domain import parse_tree
 from kvmha.tools.domain.disks import read_disk
 

@@ -7,7 +7,7 @@ the other.
 from __future__ import annotations
 
 from kvmha.host import CommandError, CommandFailed
-from kvmha.policy.replica import PRIMARY, Peer, PeerVolume, Replica, Volume
+from kvmha.policy.drbd.replica import PRIMARY, Peer, PeerVolume, Replica, Volume
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

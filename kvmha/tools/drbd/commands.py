@@ -8,7 +8,7 @@ from __future__ import annotations
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.policy.replica import Replica
+    from kvmha.policy.drbd.replica import Replica
 
 NO_CURRENT_DATA = 17
 """The exit code of a promotion without current data (SS_NO_UP_TO_DATE_DISK in drbdsetup.c of drbd-utils 9.22)."""

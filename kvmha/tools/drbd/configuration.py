@@ -6,7 +6,7 @@ That leaves out what stands in the common section, so options are asked of the k
 from __future__ import annotations
 
 from kvmha.host import CommandError, CommandFailed
-from kvmha.policy.peer_data import is_same_node
+from kvmha.policy.drbd.peer_data import is_same_node
 from kvmha.record import Record
 from kvmha.tools.drbd.commands import dump_argv
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.host import CommandError, CommandFailed, CommandMissing, Host
-from kvmha.policy.network_links import normalize_address
+from kvmha.policy.networks.network_links import normalize_address
 from kvmha.record import Record
 
 SECRET = "shared-secret"

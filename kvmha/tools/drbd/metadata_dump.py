@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 
-from kvmha.policy import byte_ranges
-from kvmha.policy.byte_ranges import Ranges
+from kvmha.policy.backups import byte_ranges
+from kvmha.policy.backups.byte_ranges import Ranges
 
 BITMAP_RATIO = 32_768
 """Bytes of a disk for each byte of a peer's bitmap: a bit for 4 KiB."""

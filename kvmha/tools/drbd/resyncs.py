@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from kvmha.host import Host
-    from kvmha.policy.replica import ReplicationState
+    from kvmha.policy.drbd.replica import ReplicationState
 
 SENDING: tuple[ReplicationState, ...] = ("SyncSource", "PausedSyncS")
 RECEIVING: tuple[ReplicationState, ...] = ("SyncTarget", "PausedSyncT")

@@ -12,7 +12,7 @@ import re
 from collections.abc import Collection
 
 from kvmha.host import Host
-from kvmha.policy.peer_data import is_same_node
+from kvmha.policy.drbd.peer_data import is_same_node
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, drbd_conf
 from kvmha.tools.drbd.drbd_conf import ALGORITHM, SECRET

@@ -10,7 +10,7 @@ from kvmha.record import Record
 from kvmha.tools.drbd import LOADED, TIMEOUT, events_argv
 
 if TYPE_CHECKING:
-    from kvmha.policy.replica import DiskState, DrbdRole
+    from kvmha.policy.drbd.replica import DiskState, DrbdRole
 
 VOLUME_COUNTERS = ("written", "read", "al-writes", "bm-writes", "upper-pending", "lower-pending")
 PEER_COUNTERS = ("received", "sent", "pending", "unacked")

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from kvmha.host import Host
-from kvmha.policy.secret_names import is_secret
+from kvmha.policy.cluster.secret_names import is_secret
 from kvmha.record import Record
 
 SECRETS = "/var/lib/pacemaker/lrm/secrets"

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 
 from kvmha.host import Host
-from kvmha.policy.node_facts import Watchdog
+from kvmha.policy.hosts.node_facts import Watchdog
 
 SETTINGS = ("/etc/default/sbd", "/etc/sysconfig/sbd")
 """Debian's place, and that of the others."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 import struct
 import uuid
 
-from kvmha.policy.boot_choice import CAN, CANNOT, MAY, SHOULD, Chance, DiskContent, EfiLoader
+from kvmha.policy.imports.boot_choice import CAN, CANNOT, MAY, SHOULD, Chance, DiskContent, EfiLoader
 from kvmha.record import Record
 from kvmha.tools.guest_images import fat
 from kvmha.tools.guest_images.fat import Read

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from xml.etree import ElementTree
 
 from kvmha.host import Host
-from kvmha.policy.vmware_devices import NOT_LINUX
+from kvmha.policy.imports.vmware_devices import NOT_LINUX
 
 PROGRAM = "virt-v2v-in-place"
 

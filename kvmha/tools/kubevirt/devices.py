@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 from xml.etree.ElementTree import Element
 
-from kvmha.policy.formats import format_list
+from kvmha.policy.values.formats import format_list
 from kvmha.record import Record
 from kvmha.tools.domain import find_attribute
 from kvmha.tools.domain.disks import Disk, read_disk

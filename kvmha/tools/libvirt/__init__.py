@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.policy.guest import GuestIdentity, GuestState
-from kvmha.policy.guest_performance import PerformanceCounters
+from kvmha.policy.guests.guest import GuestIdentity, GuestState
+from kvmha.policy.migration.guest_performance import PerformanceCounters
 from kvmha.record import Record
 from kvmha.tools.libvirt.connection import (
     CALL_LIMIT,

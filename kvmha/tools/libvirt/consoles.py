@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.libvirt.connection import Connection, LibvirtError
 
 

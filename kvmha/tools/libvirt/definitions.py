@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.tools.libvirt.connection import find_domain
 from kvmha.tools.libvirt.migration import remove_mark, remove_note

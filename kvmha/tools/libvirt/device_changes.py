@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from typing import Any
     from xml.etree.ElementTree import Element
 
-    from kvmha.policy.guest import GuestIdentity
+    from kvmha.policy.guests.guest import GuestIdentity
 
 LOCKED = "timed out waiting to open tray"
 """libvirt has pressed the drive's button, and has waited five seconds for the guest."""

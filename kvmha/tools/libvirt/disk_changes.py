@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from kvmha.policy.units import MIB
+from kvmha.policy.values.units import MIB
 from kvmha.tools.domain import disk_elements, find_attribute, parse_tree
 from kvmha.tools.libvirt.connection import LibvirtError
 from kvmha.tools.libvirt.memory_bitmaps import MemoryBitmaps
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from typing import Any, TypeVar
     from xml.etree.ElementTree import Element
 
-    from kvmha.policy.guest import GuestIdentity
+    from kvmha.policy.guests.guest import GuestIdentity
 
     T = TypeVar("T")
 

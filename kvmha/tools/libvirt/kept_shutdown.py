@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, Literal
 
 from kvmha.host import ending_with_us
-from kvmha.policy.guest import NO_ROOM_MARK, SHUTDOWN_MARK, GuestIdentity
+from kvmha.policy.guests.guest import NO_ROOM_MARK, SHUTDOWN_MARK, GuestIdentity
 from kvmha.tools.libvirt import CALL_LIMIT, LibvirtError
 from kvmha.tools.libvirt.backup import GuestBackup
 from kvmha.tools.libvirt.connection import binding, with_detour

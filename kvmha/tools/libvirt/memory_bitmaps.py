@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from typing import Any
 
-    from kvmha.policy.guest import GuestIdentity
+    from kvmha.policy.guests.guest import GuestIdentity
 
 CONTEXT = "qemu:dirty-bitmap:"
 """What QEMU calls a bitmap in an export, before its name."""

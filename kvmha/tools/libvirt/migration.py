@@ -5,7 +5,7 @@ What later migrations of a guest need to know is kept in the metadata of the run
 
 from __future__ import annotations
 
-from kvmha.policy.guest import GUEST_MARK, NO_ROOM_MARK, SHUTDOWN_MARK
+from kvmha.policy.guests.guest import GUEST_MARK, NO_ROOM_MARK, SHUTDOWN_MARK
 from kvmha.record import Record
 from kvmha.tools.libvirt.connection import Connection, LibvirtError, find_domain
 from kvmha.tools.libvirt.states import BACKUP, MIGRATION_OPERATIONS, guest_state, job_name
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from typing import Any
 
-    from kvmha.policy.guest import GuestIdentity
+    from kvmha.policy.guests.guest import GuestIdentity
 
 
 MIB = 1024.0 * 1024.0

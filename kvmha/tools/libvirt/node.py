@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.guest import PROOF_UUID
+from kvmha.policy.guests.guest import PROOF_UUID
 from kvmha.tools.libvirt.connection import CALL_LIMIT, Connection
 from kvmha.tools.libvirt.states import MIGRATION_OPERATIONS, guest_state, is_waiting_for_memory
 

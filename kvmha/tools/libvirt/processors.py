@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from typing import Any
     from xml.etree.ElementTree import Element
 
-    from kvmha.policy.processors import Cpu, CpuComparison, NodeProcessor
+    from kvmha.policy.hosts.processors import Cpu, CpuComparison, NodeProcessor
 
 ARCH = "x86_64"
 
@@ -29,7 +29,7 @@ class ProcessorQueries(Connection):
         The answer has the features of those ``models`` that libvirt knows. None is for a node that does not run such
         guests, or whose libvirt has no model for its processor.
         """
-        from kvmha.policy.processors import EMULATED, KVM, NodeProcessor, list_features
+        from kvmha.policy.hosts.processors import EMULATED, KVM, NodeProcessor, list_features
         from kvmha.tools.domain.processor import read_cpu
 
         def query(libvirt: Any, connection: Any, kind: str) -> NodeProcessor | None:
@@ -76,7 +76,7 @@ class ProcessorQueries(Connection):
 
         None is for a guest whose definition names no processor, and for a libvirt that has no model of its node's.
         """
-        from kvmha.policy import processors
+        from kvmha.policy.hosts import processors
         from kvmha.tools.domain import parse_tree
         from kvmha.tools.domain.processor import parse_cpu
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.libvirt import Libvirt
 
 PLUG_LIMIT = 60.0

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.domain.disks import Disk
 from kvmha.tools.libvirt.memory_bitmaps import MemoryBitmaps
 

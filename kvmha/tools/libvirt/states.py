@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from kvmha.policy.guest import GuestState
+from kvmha.policy.guests.guest import GuestState
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from kvmha.policy.guest import DomainState, StateReason
+    from kvmha.policy.guests.guest import DomainState, StateReason
 
 # The states of a domain and the reasons for each, in the order of libvirt's enumerations (virDomainState,
 # virDomainRunningReason and so on, include/libvirt/libvirt-domain.h) and in the words of its status files

@@ -7,8 +7,8 @@ import functools
 from collections.abc import Mapping
 from typing import Any
 
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.units import KIB
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.values.units import KIB
 from kvmha.record import Record
 from kvmha.tools.libvirt.connection import Connection, find_domain
 

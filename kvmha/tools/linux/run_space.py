@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 
 from kvmha.host import CommandError
-from kvmha.policy.units import MIB
+from kvmha.policy.values.units import MIB
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from kvmha.policy.units import MIB
+from kvmha.policy.values.units import MIB
 from kvmha.store.files import RESERVE
 
 TYPE_CHECKING = False

@@ -12,7 +12,7 @@ import contextlib
 import json
 
 from kvmha.host import CommandError, CommandMissing
-from kvmha.policy import vlan_bridges
+from kvmha.policy.networks import vlan_bridges
 from kvmha.tools.network.guest_networks import LINKS, OVS
 
 TYPE_CHECKING = False

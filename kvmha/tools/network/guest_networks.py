@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.host import CommandError
-from kvmha.policy import vlan_bridges
-from kvmha.policy.cut_networks import INNER_PORTS, why_network_cut
-from kvmha.policy.network_links import Link
+from kvmha.policy.networks import vlan_bridges
+from kvmha.policy.networks.cut_networks import INNER_PORTS, why_network_cut
+from kvmha.policy.networks.network_links import Link
 from kvmha.store.file_row import File
 from kvmha.store.files import EXPECTED_UPLINKS, UPLINKS
 

@@ -8,7 +8,7 @@ Invariant: a port comes back with its VLANs and its isolation, or not at all. On
 from __future__ import annotations
 
 from kvmha.host import CommandError
-from kvmha.policy import vlan_bridges
+from kvmha.policy.networks import vlan_bridges
 from kvmha.record import Record
 from kvmha.store.files import PORT_VLANS
 from kvmha.tools.domain import DomainXmlError, find_attribute, parse_tree
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
     from kvmha.host import Host
-    from kvmha.policy.network_links import Link
+    from kvmha.policy.networks.network_links import Link
 
 VLAN_FLAGS = {"PVID": "pvid", "Egress Untagged": "untagged"}
 

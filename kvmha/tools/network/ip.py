@@ -6,7 +6,7 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.policy.network_links import Address
+    from kvmha.policy.networks.network_links import Address
 
 TIMEOUT = 5.0
 """Seconds. It is one netlink request; only a machine in deep trouble takes longer."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.system_facts import LinkAddress
+from kvmha.policy.hosts.system_facts import LinkAddress
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ import errno
 import posix
 import sys
 
-from kvmha.policy.network_links import STACKED, Address, Link, Neighbour
+from kvmha.policy.networks.network_links import STACKED, Address, Link, Neighbour
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ import threading
 import time
 
 from kvmha.errors import UserError
-from kvmha.policy.network_links import split_zone
+from kvmha.policy.networks.network_links import split_zone
 from kvmha.record import Record
 
 INTERVAL_S = 0.1

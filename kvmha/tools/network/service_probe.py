@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import urllib.parse
 
-from kvmha.policy.secret_names import hide_addresses
+from kvmha.policy.cluster.secret_names import hide_addresses
 from kvmha.record import Record
 
 TYPE_CHECKING = False

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.host import CommandError, Host
-from kvmha.policy.shutdown import UpsState
+from kvmha.policy.maintenance.shutdown import UpsState
 
 FOLDERS = ("/etc/nut", "/etc/ups")
 """Where Debian has NUT's files, and where RHEL and SLES have them."""

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import contextlib
 
-from kvmha.policy.site_switch import Absence
+from kvmha.policy.sites.site_switch import Absence
 from kvmha.store.blocks import ABSENCES
 from kvmha.tools.pacemaker.block_query import query_block
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.policy.booleans import is_true
-from kvmha.policy.disk_places import ClusterMounts
+from kvmha.policy.cluster.booleans import is_true
+from kvmha.policy.disks.disk_places import ClusterMounts
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -5,8 +5,8 @@ Whether a unit runs in a cluster at all is decided before its command starts, in
 
 from __future__ import annotations
 
-from kvmha.policy.formats import format_list
-from kvmha.policy.power_agents import POWER_ON_ALERT
+from kvmha.policy.fencing.power_agents import POWER_ON_ALERT
+from kvmha.policy.values.formats import format_list
 from kvmha.store.blocks import APPLIED, DESCRIPTION
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Document

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
     from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import PendingAction, ShownRole
+    from kvmha.policy.cluster.cluster_snapshot import PendingAction, ShownRole
 
     FencingStatus = Literal["success", "failed", "pending", ""]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.host import CommandError, CommandFailed
-from kvmha.policy.secret_names import hide_addresses
+from kvmha.policy.cluster.secret_names import hide_addresses
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

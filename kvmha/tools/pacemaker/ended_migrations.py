@@ -10,7 +10,7 @@ import functools
 from collections.abc import Callable
 
 from kvmha.host import Host
-from kvmha.policy.booleans import is_true
+from kvmha.policy.cluster.booleans import is_true
 from kvmha.tools.pacemaker import cib, crm_resource, crm_simulate, node_clocks
 from kvmha.tools.pacemaker.cib import Document, Element, history_marks, node_status, simulated_events, stale_history
 from kvmha.tools.pacemaker.cib.stale_history import Entry

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from kvmha.policy.booleans import is_true
-from kvmha.policy.peer_data import is_same_node
+from kvmha.policy.cluster.booleans import is_true
+from kvmha.policy.drbd.peer_data import is_same_node
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
     from kvmha.host import Host
-    from kvmha.policy.cluster_snapshot import ResourceRole
+    from kvmha.policy.cluster.cluster_snapshot import ResourceRole
 
 ALREADY_EXISTS = (17, 76, 108)
 """Exit codes of cibadmin for a constraint that is there already: CRM_EX_EXISTS of Pacemaker 2 and 3

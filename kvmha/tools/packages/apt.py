@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from kvmha.policy.package_updates import PackageManager, PackageUpdate
+from kvmha.policy.maintenance.package_updates import PackageManager, PackageUpdate
 
 LOCK_TIMEOUT_S = 300
 """Seconds to wait for another apt, such as unattended-upgrades."""

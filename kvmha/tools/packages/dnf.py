@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from kvmha.policy.package_updates import RPM_INSTALLED, PackageManager, PackageUpdate
+from kvmha.policy.maintenance.package_updates import RPM_INSTALLED, PackageManager, PackageUpdate
 
 # A repository that is away would otherwise be skipped, where the configuration says so.
 DNF = "dnf --quiet --assumeyes --setopt=*.skip_if_unavailable=False"

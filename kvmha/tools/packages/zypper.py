@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.package_updates import RPM_INSTALLED, PackageManager, PackageUpdate
+from kvmha.policy.maintenance.package_updates import RPM_INSTALLED, PackageManager, PackageUpdate
 
 LOCK_TIMEOUT_S = 300
 """Seconds to wait for another program, such as PackageKit: without this, zypper fails at once."""

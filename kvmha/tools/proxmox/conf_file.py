@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from kvmha.policy.foreign_machine import SourceError, decode_text, not_valid, parse_boolean
+from kvmha.policy.imports.foreign_machine import SourceError, decode_text, not_valid, parse_boolean
 
 REASONS = {
     "hostpci|usb|parallel": "a device of that host",

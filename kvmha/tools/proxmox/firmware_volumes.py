@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 
-from kvmha.policy.foreign_machine import SourceError
+from kvmha.policy.imports.foreign_machine import SourceError
 
 # Bytes of the variables of OVMF's builds of 2 and of 4 MiB; the volume may be larger.
 SMALL = 0x20000

@@ -6,7 +6,7 @@ import base64
 import re
 from urllib.parse import unquote
 
-from kvmha.policy.foreign_machine import (
+from kvmha.policy.imports.foreign_machine import (
     ANY_DISK,
     AS_THE_SOURCE_SAYS,
     MOST_MEMORY_MIB,

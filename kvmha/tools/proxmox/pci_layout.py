@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from kvmha.policy.foreign_machine import Controller, PciAddress, PciBus
+from kvmha.policy.imports.foreign_machine import Controller, PciAddress, PciBus
 
 FIXED = {"balloon": (0, 3), "watchdog": (0, 4), "sata": (0, 7), "agent": (0, 8), "rng": (1, 29)}
 

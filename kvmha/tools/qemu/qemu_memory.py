@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy import start_checks
+from kvmha.policy.guests import start_checks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

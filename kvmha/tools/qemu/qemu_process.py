@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.host import UNREADABLE, CommandTimeout
-from kvmha.policy.guest import GUEST_MARK, NO_ROOM_MARK, SHUTDOWN_MARK, GuestIdentity, GuestState
+from kvmha.policy.guests.guest import GUEST_MARK, NO_ROOM_MARK, SHUTDOWN_MARK, GuestIdentity, GuestState
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

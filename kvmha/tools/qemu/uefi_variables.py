@@ -7,7 +7,7 @@ import struct
 import uuid
 
 from kvmha.host import Host
-from kvmha.policy.boot_choice import EfiLoader
+from kvmha.policy.imports.boot_choice import EfiLoader
 
 DESCRIPTORS = ("/usr/share/qemu/firmware", "/etc/qemu/firmware")
 """libvirt takes the first by name that fits (QEMU's docs/interop/firmware.json)."""

@@ -6,7 +6,7 @@ import json
 import re
 from typing import Any
 
-from kvmha import dates
+from kvmha.host import dates
 from kvmha.record import Record
 
 ID_LENGTH = 8

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.host import CommandError
-from kvmha.policy.formats import format_first
+from kvmha.policy.values.formats import format_first
 from kvmha.tools.restic.answers import parse_message
 
 PROGRAM = "restic"

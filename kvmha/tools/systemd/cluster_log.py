@@ -10,7 +10,7 @@ import json
 import re
 from collections.abc import Iterable, Mapping
 
-from kvmha import system_log
+from kvmha.host import system_log
 from kvmha.record import Record
 
 ARGV = (

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.system_facts import SystemdUnit
+from kvmha.policy.hosts.system_facts import SystemdUnit
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

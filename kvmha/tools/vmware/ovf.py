@@ -10,7 +10,7 @@ from xml.etree.ElementTree import Element
 
 from lxml import etree
 
-from kvmha.policy.foreign_machine import (
+from kvmha.policy.imports.foreign_machine import (
     AS_THE_SOURCE_SAYS,
     MOST_BYTES,
     MOST_MEMORY_MIB,
@@ -28,7 +28,7 @@ from kvmha.policy.foreign_machine import (
     printable,
     with_boot_order,
 )
-from kvmha.policy.formats import format_first
+from kvmha.policy.values.formats import format_first
 from kvmha.record import Record
 from kvmha.tools.vmware import virtualbox, vmx
 

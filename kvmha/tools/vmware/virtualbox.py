@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from xml.etree.ElementTree import Element
 
-from kvmha.policy.foreign_machine import (
+from kvmha.policy.imports.foreign_machine import (
     ANY_DISK,
     AS_THE_SOURCE_SAYS,
     UUID,

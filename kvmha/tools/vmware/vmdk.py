@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from kvmha.policy.foreign_machine import SourceError
+from kvmha.policy.imports.foreign_machine import SourceError
 from kvmha.record import Record
 from kvmha.tools.vmware.vmdk_header import MAGIC as MAGIC
 from kvmha.tools.vmware.vmdk_header import SECTOR

@@ -6,7 +6,7 @@ import codecs
 import re
 from collections.abc import Callable
 
-from kvmha.policy.foreign_machine import (
+from kvmha.policy.imports.foreign_machine import (
     ANY_DISK,
     AS_THE_SOURCE_SAYS,
     MOST_MEMORY_MIB,

@@ -9,7 +9,7 @@ import pytest
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import CLUSTER
 from kvmha.features.drill import catalogue, faults
-from kvmha.policy.promotion import PromotionScores
+from kvmha.policy.drbd.promotion import PromotionScores
 from tests.lab.root_logins import root_logins
 from tests.places import FAULT_STATES
 

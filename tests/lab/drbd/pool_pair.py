@@ -59,7 +59,7 @@ rm -f /var/tmp/pools.img /etc/lvm/lvmlocal.conf /etc/systemd/system/{UNIT} /etc/
 
 AGE = """\
 from kvmha.host import Host
-from kvmha.policy.pools import KEPT_S
+from kvmha.policy.disks.pools import KEPT_S
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import pool_disks
 def edit(root):

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from kvmha.lab import image, initramfs, uml, xstate
-from kvmha.policy.units import MIB
+from kvmha.policy.values.units import MIB
 
 if TYPE_CHECKING:
     from kvmha.host import Host

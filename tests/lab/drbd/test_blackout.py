@@ -10,7 +10,7 @@ import json
 import pytest
 
 from kvmha.lab.blackout import BlackoutDrill
-from kvmha.policy.blackout import find_problems
+from kvmha.policy.drills.blackout import find_problems
 from tests.lab.drbd.drills import logged_in
 from tests.lab.drbd.pair import GUEST
 from tests.lab.drbd.writer import Customer, say

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha.host import Host
-from kvmha.policy.thin_layout import ThinLayout
+from kvmha.policy.disks.thin_layout import ThinLayout
 from kvmha.tools.block import thin_pools
 from tests.lab.drbd.pair import Pair
 from tests.lab.drbd.pool_pair import kvmha, on_all, with_pools

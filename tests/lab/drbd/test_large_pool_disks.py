@@ -9,8 +9,8 @@ import json
 
 import pytest
 
-from kvmha.policy import byte_ranges
-from kvmha.policy.units import MIB, TIB
+from kvmha.policy.backups import byte_ranges
+from kvmha.policy.values.units import MIB, TIB
 from kvmha.tools.block import thin_pools
 from kvmha.tools.drbd import commands
 from tests.lab.drbd import pool_pair
@@ -36,7 +36,7 @@ import json, os
 from kvmha.actions.pools import used_parts
 from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.host import Host
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.disks.pools import PoolDisk
 from kvmha.storage import copier, layers
 from kvmha.tools.block import lvm
 from kvmha.tools.qemu import qemu_nbd

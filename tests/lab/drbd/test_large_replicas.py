@@ -7,7 +7,7 @@ import json
 import pytest
 
 from kvmha.lab import kvmha_package
-from kvmha.policy.units import GIB, KIB, TIB
+from kvmha.policy.values.units import GIB, KIB, TIB
 from tests.lab.drbd.pool_pair import kvmha, list_disks
 from tests.lab.drbd.recorder import DISKS, RECORDER, fail_over, find_qemus, wait_for_records
 from tests.lab.drbd.test_upgraded_pair import earlier  # noqa: F401 (a fixture)

@@ -12,8 +12,8 @@ import pytest
 
 from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.host import Host
-from kvmha.policy.promotion import PromotionScores
-from kvmha.policy.units import MIB
+from kvmha.policy.drbd.promotion import PromotionScores
+from kvmha.policy.values.units import MIB
 from kvmha.tools.pacemaker import crm_mon
 from tests.lab.drbd.interrupted import MOST_RUNS, SteppedCommand
 from tests.lab.drbd.pair import Pair

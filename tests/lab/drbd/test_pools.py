@@ -11,7 +11,7 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab.guest import parse_answer
 from kvmha.lab.guest_service import PORT, RECORD
-from kvmha.policy.units import GIB, MIB, TIB
+from kvmha.policy.values.units import GIB, MIB, TIB
 from tests.lab.drbd.interrupted import run_with_kills
 from tests.lab.drbd.pair import GUEST, Pair
 from tests.lab.drbd.pool_pair import (

@@ -11,7 +11,7 @@ import pytest
 
 from kvmha.host import Host
 from kvmha.lab.guest_service import RECORD, record
-from kvmha.policy.units import KIB, MIB
+from kvmha.policy.values.units import KIB, MIB
 from tests.lab.drbd import pool_pair, thin_pair
 from tests.lab.drbd.pair import GUEST, Pair
 from tests.lab.drbd.test_pools import HALT, remove_with_disks

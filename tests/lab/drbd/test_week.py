@@ -8,7 +8,7 @@ import os
 import pytest
 
 from kvmha.firmware.paths import TPM_FOLDER
-from kvmha.policy.units import MIB
+from kvmha.policy.values.units import MIB
 from kvmha.store.files import FIRMWARE_COPIES
 from tests.lab.cluster_backups import STORE
 from tests.lab.drbd import tpm

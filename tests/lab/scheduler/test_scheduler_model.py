@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state import cluster as gather
-from kvmha.policy.cluster_snapshot import FENCING, INFINITY, ClusterSnapshot
+from kvmha.policy.cluster.cluster_snapshot import FENCING, INFINITY, ClusterSnapshot
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from tests import pacemaker, scheduler_model

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 
 from kvmha.actions.pools.drbd_node import WRITE_RESOURCE
 from kvmha.actions.pools.new_replica import RESTORE
-from kvmha.policy import byte_ranges
+from kvmha.policy.backups import byte_ranges
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.drbd import commands, configuration, drbd_conf, generation, kernel_log, metadata_dump, proc, resyncs

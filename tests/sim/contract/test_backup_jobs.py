@@ -9,7 +9,7 @@ import pytest
 
 from kvmha.features.backup.backup_job import URI, Base, open_running_view
 from kvmha.host import Host
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt.backup import BackupOrder, GuestBackup, RunningDisk, scratch_path, socket_path
 from kvmha.tools.libvirt.disk_changes import DiskChanges

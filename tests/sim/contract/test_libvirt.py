@@ -17,8 +17,8 @@ import pytest
 
 from kvmha.features.drill.node_observer import NodeObserver
 from kvmha.host import Host
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.processors import Cpu
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.hosts.processors import Cpu
 from kvmha.tools.domain import boot_order, disk_elements, drives, interfaces, parse_tree
 from kvmha.tools.domain.disk_elements import find_mirror
 from kvmha.tools.libvirt import Libvirt, connection, domain_log, guest_events

@@ -14,7 +14,7 @@ import pytest
 
 from kvmha import DUAL_PRIMARY_MARKS
 from kvmha.host import Host
-from kvmha.resources.virtual_domain import drbd_disks
+from kvmha.resources.virtual_domain.disks import drbd_disks
 from kvmha.tools.qemu import qemu_process
 from tests import private_libvirt
 from tests.sim.contract.test_libvirt import BALLAST, MIB, URI, WEB1, Played, Real, two_nodes

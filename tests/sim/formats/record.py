@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 from kvmha.firmware import copies
-from kvmha.policy import firmware_copies
+from kvmha.policy.guests import firmware_copies
 from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties

@@ -5,7 +5,7 @@ from __future__ import annotations
 from lxml import etree
 
 from kvmha.cluster.facts import facts_from_files
-from kvmha.policy.fencing_levels import WATCHDOG
+from kvmha.policy.fencing.fencing_levels import WATCHDOG
 from kvmha.tools.pacemaker.times import parse_timeout_ms
 from tests.sim.pace import Pace
 from tests.sim.programs import Exit, program

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import sys
 
-from kvmha import system_log
+from kvmha.host import system_log
 from tests.sim.programs import NotPlayed, program
 from tests.sim.tools.sh import become, parse_options
 from tests.sim.tools.units import complete_name

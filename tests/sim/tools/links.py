@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import copy
 
-from kvmha.policy.network_links import Link
+from kvmha.policy.networks.network_links import Link
 from kvmha.tools.network import rtnetlink
 from tests.sim.programs import Exit, NotPlayed, replace
 from tests.sim.system_calls import current

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 
-from kvmha.policy.network_links import Address
+from kvmha.policy.networks.network_links import Address
 from kvmha.tools.network import netns, rtnetlink
 from tests.sim.programs import Exit, NotPlayed, replace
 from tests.sim.system_calls import current

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from kvmha.policy.program_version import parse_version
+from kvmha.policy.hosts.program_version import parse_version
 from tests.sim.programs import Exit, NotPlayed, installed, program
 from tests.sim.tools.sh import parse_options
 from tests.sim.tools.systemd import Systemd

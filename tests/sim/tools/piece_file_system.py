@@ -7,7 +7,7 @@ import os
 from types import SimpleNamespace
 
 from kvmha.actions.backup_store.disk_pieces import PROGRAM
-from kvmha.policy import byte_ranges
+from kvmha.policy.backups import byte_ranges
 from tests.sim import programs
 from tests.sim.disk import Disk
 from tests.sim.files import File, Folder

@@ -9,7 +9,7 @@ import dataclasses
 import re
 
 from kvmha.features.apply import dead_groups, new_thin_pools
-from kvmha.policy.units import GIB
+from kvmha.policy.values.units import GIB
 from tests.sim.programs import Exit, script
 from tests.sim.tools.block_devices import hide_device, is_open
 from tests.sim.tools.lvm import MAJOR, Lvm

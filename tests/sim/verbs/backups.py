@@ -6,8 +6,8 @@ import functools
 import json
 
 from kvmha.actions.backup_store import catalog
-from kvmha.policy import backup_records
-from kvmha.policy.disk_pieces import piece_index, piece_size
+from kvmha.policy.backups import backup_records
+from kvmha.policy.backups.disk_pieces import piece_index, piece_size
 from kvmha.store import blocks
 from kvmha.tools import restic
 from kvmha.tools.pacemaker import cib

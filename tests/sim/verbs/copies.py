@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 
 from kvmha.actions.sandbox import copy_group
-from kvmha.policy import backup_records
+from kvmha.policy.backups import backup_records
 from kvmha.store import blocks
 from kvmha.store.files import COPY_SOCKETS
 from kvmha.tools.pacemaker import cib

@@ -5,8 +5,8 @@ from __future__ import annotations
 import functools
 import json
 
-from kvmha.policy.pools import KEPT_S, READY
-from kvmha.policy.units import MIB
+from kvmha.policy.disks.pools import KEPT_S, READY
+from kvmha.policy.values.units import MIB
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import comparisons, pool_disks
 from tests.sim import clusters, invariants

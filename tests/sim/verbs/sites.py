@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import functools
 
-from kvmha.policy.site import REPLICA, TAKEN
-from kvmha.policy.site_switch import SERVED
+from kvmha.policy.sites.site import REPLICA, TAKEN
+from kvmha.policy.sites.site_switch import SERVED
 from tests.sim import clusters, invariants, sites
 from tests.sim.driver import Case
 from tests.sim.guests import END, REWIND

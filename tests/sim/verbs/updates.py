@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.cluster.state import update_record
 from kvmha.features.update.node_packages import INSTALL_UNIT
-from kvmha.policy.update_run import FINISHED
+from kvmha.policy.maintenance.update_run import FINISHED
 from kvmha.tools.pacemaker import cib
 from tests.sim import clusters, invariants
 from tests.sim.driver import Case

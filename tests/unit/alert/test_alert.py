@@ -7,9 +7,9 @@ import stat
 
 import pytest
 
-from kvmha import alert, system_log
+from kvmha import alert
 from kvmha.alert import Alert, channels
-from kvmha.host import CommandMissing, CommandTimeout, Host
+from kvmha.host import CommandMissing, CommandTimeout, Host, system_log
 from kvmha.remedy import advise
 from kvmha.store.files import ALERT_PROGRAMS
 from tests.fakes import FakeHost

@@ -10,10 +10,10 @@ from email import message_from_string
 
 import pytest
 
-from kvmha import alert, system_log
+from kvmha import alert
 from kvmha.alert import Alert, channels, held_back, pacemaker_alert
 from kvmha.cli.main import main
-from kvmha.host import CommandMissing, Host
+from kvmha.host import CommandMissing, Host, system_log
 from kvmha.store.files import ALERT_CONF, SENT_ALERTS
 from kvmha.tools import alert_conf
 from kvmha.tools.alert_conf import Channels

@@ -12,9 +12,9 @@ from email import message_from_bytes, policy
 import pytest
 from aiosmtpd.controller import Controller
 
-from kvmha import alert, system_log
+from kvmha import alert
 from kvmha.alert import Alert, channels
-from kvmha.host import Host
+from kvmha.host import Host, system_log
 from kvmha.store.files import ALERT_CONF, ALERT_PROGRAMS, SENT_ALERTS
 from tests.places import relocate
 

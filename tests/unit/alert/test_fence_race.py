@@ -13,8 +13,8 @@ import pytest
 from kvmha.alert import fence_race, silent_devices
 from kvmha.cluster.facts.records import FenceDevice
 from kvmha.host import Host
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
-from kvmha.policy.network_links import Link
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.policy.networks.network_links import Link
 from kvmha.tools.network import network_path
 from tests.fakes import FakeHost
 from tests.unit.cluster.check import examples

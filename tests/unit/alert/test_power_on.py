@@ -10,7 +10,7 @@ from kvmha import alert
 from kvmha.alert import boot_loop, power_on, transient_standby
 from kvmha.cli.main import main
 from kvmha.cluster.description import cluster_yaml, render
-from kvmha.policy.power_agents import POWER_ON_ALERT, POWER_ON_NODES
+from kvmha.policy.fencing.power_agents import POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.store.files import DRILL_OBSERVER, POWER_ON_NOTES
 from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon, crm_node, stonith_admin

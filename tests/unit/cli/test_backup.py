@@ -16,10 +16,10 @@ from kvmha.features.backup import maintenance, proof, proof_schedule, schedule
 from kvmha.features.backup.proof_schedule import ProofOutcome
 from kvmha.features.backup.schedule import BackupOutcome
 from kvmha.host import CommandTimeout
-from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-from kvmha.policy.backup_records import ANSWERS, BOOTED, FAILED, BackupRecord, ProofRecord, UpkeepRecord
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.backup_plan import BackupSettings, ClusterBackups
+from kvmha.policy.backups.backup_records import ANSWERS, BOOTED, FAILED, BackupRecord, ProofRecord, UpkeepRecord
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from tests.fakes import FakeHost
 
 NOW = 1_800_000_000.0

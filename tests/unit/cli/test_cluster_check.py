@@ -13,8 +13,8 @@ from kvmha.cli.main import main
 from kvmha.cluster import check
 from kvmha.cluster.state import node_facts
 from kvmha.host import Completed, Host
-from kvmha.policy import start_files
-from kvmha.policy.node_facts import NodeFacts
+from kvmha.policy.guests import start_files
+from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.record import plain
 from kvmha.store.attributes import NODE_FACTS, START_FILES
 from kvmha.tools.corosync import corosync_conf

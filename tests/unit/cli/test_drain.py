@@ -7,11 +7,11 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha import PROMOTION_SCORE_PREFIX
-from kvmha.cli import drain as cli
 from kvmha.cli.main import main
+from kvmha.cli.maintenance import drain as cli
 from kvmha.errors import UNCHANGED
 from kvmha.features.migration import drain
-from kvmha.policy import drain_plan
+from kvmha.policy.migration import drain_plan
 from kvmha.store import decision_journal
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib

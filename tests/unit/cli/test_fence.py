@@ -9,7 +9,7 @@ import pytest
 from kvmha.cli.main import main
 from kvmha.features.drill import preparation
 from kvmha.features.drill.runner import DrillRunner
-from kvmha.policy.drill_gates import Gate
+from kvmha.policy.drills.drill_gates import Gate
 from kvmha.store.attributes import FENCE_TRIALS
 from kvmha.tools.fencing import fence_agent
 from kvmha.tools.pacemaker import crm_mon

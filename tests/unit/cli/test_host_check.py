@@ -10,8 +10,8 @@ import pytest
 from kvmha.cli.main import main
 from kvmha.cluster.check.hosts import HOST_RULES
 from kvmha.host import CommandMissing
-from kvmha.policy.host_facts import GuestDisk, HostFacts, StorageLayer
-from kvmha.policy.node_facts import NodeFacts
+from kvmha.policy.hosts.host_facts import GuestDisk, HostFacts, StorageLayer
+from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.record import plain
 from kvmha.tools.block import fio
 from kvmha.tools.linux import mountinfo

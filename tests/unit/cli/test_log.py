@@ -7,8 +7,8 @@ import time
 
 import pytest
 
-from kvmha.cli import log
 from kvmha.cli.main import main
+from kvmha.cli.monitoring import log
 from kvmha.errors import UserError
 from kvmha.nodes import journals
 from kvmha.nodes.journals import NodeClocks

@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.cli import migrate
 from kvmha.cli.main import main
+from kvmha.cli.maintenance import migrate
 from kvmha.features.migration import manual_move
 from kvmha.features.migration import migrate as planning
 from kvmha.policy import migration_preflight
-from kvmha.policy.migration_devices import DEPENDS, MigrationReason
+from kvmha.policy.migration.migration_devices import DEPENDS, MigrationReason
 from kvmha.store import decision_journal
 from kvmha.tools.pacemaker import cib
 from tests.fakes import FakeHost

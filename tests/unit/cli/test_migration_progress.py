@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 from rich.console import Console
 
-from kvmha.cli import migration_progress
+from kvmha.cli.maintenance import migration_progress
 from kvmha.tools.libvirt import Progress
 
 UNDER_WAY = Progress(

@@ -10,11 +10,12 @@ from kvmha.cli.main import main
 from kvmha.cluster.state import update_record
 from kvmha.features.migration import placement_check, preflight
 from kvmha.features.migration.context import MigrationContext
-from kvmha.policy import placement, update_run
+from kvmha.policy import placement
+from kvmha.policy.hosts.processors import CpuComparison
+from kvmha.policy.maintenance import update_run
+from kvmha.policy.maintenance.update_run import NodeUpdate, UpdateRun
 from kvmha.policy.migration_preflight import SchedulerPlacement
-from kvmha.policy.processors import CpuComparison
-from kvmha.policy.update_run import NodeUpdate, UpdateRun
-from kvmha.resources.virtual_domain import migration_parameters
+from kvmha.resources.virtual_domain.migration import migration_parameters
 from kvmha.store import decision_journal
 from kvmha.tools.network import network_path
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon, crm_resource

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.cli.remedy_commands import add_commands, list_commands
+from kvmha.cli.monitoring.remedy_commands import add_commands, list_commands
 from kvmha.policy.protection import NODE_REMEDIES, ProtectionPoint
 from kvmha.record import plain
 from kvmha.remedy import advise, advise_step

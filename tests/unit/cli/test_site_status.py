@@ -12,8 +12,8 @@ import pytest
 from kvmha.actions.status.status_page import render_page
 from kvmha.cli.main import main
 from kvmha.cluster.description import stored_description
-from kvmha.policy import site_records
-from kvmha.policy.site import Pull, Rehearsal, Replica, SiteState
+from kvmha.policy.sites import site_records
+from kvmha.policy.sites.site import Pull, Rehearsal, Replica, SiteState
 from kvmha.store.files import SITE_RECORDS, SITE_YAML
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import kept_stopped

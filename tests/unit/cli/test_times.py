@@ -8,7 +8,8 @@ import time
 
 import pytest
 
-from kvmha.cli import backup_choice, log
+from kvmha.cli.backups import backup_choice
+from kvmha.cli.monitoring import log
 from kvmha.cli.times import parse_period
 
 DAY = calendar.timegm((2026, 12, 25, 0, 0, 0))

@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 
 from kvmha.cli.main import main
-from kvmha.cli.update_lines import plan_lines
+from kvmha.cli.maintenance.update_lines import plan_lines
 from kvmha.features.update import cluster_record, handover
 from kvmha.features.update import plan as update_plan
-from kvmha.policy import update_run
-from kvmha.policy.drain_plan import DrainMove
-from kvmha.policy.drill_gates import Gate
-from kvmha.policy.package_updates import PackageUpdate
-from kvmha.policy.update_plan import NodeUpdatePlan
-from kvmha.policy.update_run import NodeUpdate, UpdateRun
+from kvmha.policy.drills.drill_gates import Gate
+from kvmha.policy.maintenance import update_run
+from kvmha.policy.maintenance.package_updates import PackageUpdate
+from kvmha.policy.maintenance.update_plan import NodeUpdatePlan
+from kvmha.policy.maintenance.update_run import NodeUpdate, UpdateRun
+from kvmha.policy.migration.drain_plan import DrainMove
 from kvmha.tools.pacemaker import crm_mon
 from tests.fakes import FakeHost
 

@@ -10,7 +10,7 @@ import pytest
 from kvmha.firmware import copies, paths, state
 from kvmha.firmware.state import FirmwareError, GuestFirmware
 from kvmha.host import CommandTimeout
-from kvmha.policy import firmware_copies
+from kvmha.policy.guests import firmware_copies
 from kvmha.store import blocks
 from kvmha.store.files import FIRMWARE_COPIES
 from kvmha.tools.libvirt.node_files import Folder

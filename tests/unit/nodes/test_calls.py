@@ -42,7 +42,7 @@ OWN_VERBS = {
     "features/update/handover.py": "the user's own command goes on in a service of another node",
     "nodes/calls.py": "the call",
     "nodes/previous_release.py": "the seam",
-    "resources/virtual_domain/after_migration.py": "cluster watch on this node",
+    "resources/virtual_domain/migration/after_migration.py": "cluster watch on this node",
 }
 """The files that start kvmha. All others make a Call."""
 

@@ -51,7 +51,7 @@ def test_a_lost_node_is_fenced_with_the_delay_of_the_scheduler(host):
 def test_a_service_that_is_not_installed_is_no_error(host, mocker, code, is_logged):
     mocker.stop(host.start_unit)
     host.commands["systemctl", "start", "--no-block", "kvmha-after-fencing.service"] = (code, "", "Failed to start")
-    log = mocker.patch("kvmha.system_log.write")
+    log = mocker.patch("kvmha.host.system_log.write")
     assert request(host) == [REBOOT]
     assert ("cannot start" in str(log.call_args_list)) == is_logged
 

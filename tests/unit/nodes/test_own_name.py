@@ -10,7 +10,7 @@ from kvmha.alert import power_on
 from kvmha.features.incidents import writer
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.update_plan import order_nodes
+from kvmha.policy.maintenance.update_plan import order_nodes
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import crm_mon
@@ -30,8 +30,8 @@ MAY_USE_HOST_NAME = {
     "actions/pools/encryption.py",
     "actions/sandbox/copy_group.py",
     "actions/sandbox/copy_watch.py",
-    "cli/backup_restore.py",
-    "cli/guest_console.py",
+    "cli/backups/backup_restore.py",
+    "cli/guests/guest_console.py",
     "features/drill/node_observer.py",
     "cluster/state/host_facts.py",
     "cluster/state/replica_disks.py",

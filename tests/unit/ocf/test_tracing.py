@@ -8,8 +8,7 @@ import threading
 
 import pytest
 
-from kvmha import system_log
-from kvmha.host import Host
+from kvmha.host import Host, system_log
 from kvmha.ocf import tracing
 from kvmha.ocf.env import OcfEnv
 

@@ -6,11 +6,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvmha.policy import action_times, timing
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
-from kvmha.policy.failover import FailoverOutlook, PredictedFencing
+from kvmha.policy import timing
+from kvmha.policy.cluster import action_times
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Resource
+from kvmha.policy.cluster.scheduler_plan import FENCE, PlannedAction, PlannedTransition
 from kvmha.policy.quorum import QuorumSettings, SplitJudgement, effective_rules
-from kvmha.policy.scheduler_plan import FENCE, PlannedAction, PlannedTransition
+from kvmha.policy.recovery.failover import FailoverOutlook, PredictedFencing
 from tests import policy_invariants
 
 GUESTS = tuple(

@@ -7,7 +7,7 @@ import itertools
 
 import pytest
 
-from kvmha.policy.address_ranges import can_be_taken_over, is_in_network
+from kvmha.policy.networks.address_ranges import can_be_taken_over, is_in_network
 
 ADDRESSES = [
     ipaddress.ip_address(text)

@@ -7,9 +7,9 @@ import itertools
 
 import pytest
 
-from kvmha.policy import backup_plan
-from kvmha.policy.backup_plan import BackupSettings, ClusterBackups, GuestBackupSettings
-from kvmha.policy.backup_records import (
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.backups.backup_plan import BackupSettings, ClusterBackups, GuestBackupSettings
+from kvmha.policy.backups.backup_records import (
     ANSWERS,
     FAILED,
     BackupRecord,
@@ -17,7 +17,7 @@ from kvmha.policy.backup_records import (
     format_record,
     parse_records,
 )
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 
 HOUR = 3600
 DAY = 24 * HOUR

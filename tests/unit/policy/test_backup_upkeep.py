@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import backup_upkeep
-from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-from kvmha.policy.backup_records import BackupRecord, UpkeepRecord, format_record, parse_upkeep
-from kvmha.policy.backup_upkeep import COPY, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
-from kvmha.policy.units import DAY_S
+from kvmha.policy.backups import backup_upkeep
+from kvmha.policy.backups.backup_plan import BackupSettings, ClusterBackups
+from kvmha.policy.backups.backup_records import BackupRecord, UpkeepRecord, format_record, parse_upkeep
+from kvmha.policy.backups.backup_upkeep import COPY, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.policy.values.units import DAY_S
 from kvmha.store import blocks
 from kvmha.store.attributes import RUNNING_BACKUP
 

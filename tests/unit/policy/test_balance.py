@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from kvmha.policy.balance import (
+from kvmha.policy.migration.balance import (
     HOME,
     PROCESSORS,
     WEEK_S,
@@ -18,7 +18,7 @@ from kvmha.policy.balance import (
     plan_home_moves,
     rank_relief_moves,
 )
-from kvmha.policy.units import DAY_S
+from kvmha.policy.values.units import DAY_S
 
 NOW = 100 * DAY_S
 WEB = RunningGuest(name="web", node="n1")

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from kvmha.policy import byte_ranges
+from kvmha.policy.backups import byte_ranges
 
 SIZE = 60
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import cold_start, protection
-from kvmha.policy.blackout import Blackout, GuestTimes, find_problems
+from kvmha.policy import protection
+from kvmha.policy.drills.blackout import Blackout, GuestTimes, find_problems
+from kvmha.policy.maintenance import cold_start
 from kvmha.resources.drbd import peer_data_store
 from kvmha.tools.systemd import cluster_log
 from tests.unit.policy.test_protection import NODES, NOW, WEB1, WHOLE

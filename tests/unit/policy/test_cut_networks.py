@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.cut_networks import parse_report, renew_report, why_network_cut
-from kvmha.policy.network_links import Link
+from kvmha.policy.networks.cut_networks import parse_report, renew_report, why_network_cut
+from kvmha.policy.networks.network_links import Link
 from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network.guest_networks import why_cut
 from tests.fakes import FakeHost

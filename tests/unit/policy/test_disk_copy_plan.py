@@ -6,8 +6,8 @@ import itertools
 
 import pytest
 
-from kvmha.policy import disk_copy_plan
-from kvmha.policy.disk_copy_plan import DiskCopyContext, DiskFile
+from kvmha.policy.migration import disk_copy_plan
+from kvmha.policy.migration.disk_copy_plan import DiskCopyContext, DiskFile
 from tests import policy_invariants
 
 DISK = DiskFile(path="/d/web1.img", size=10, allocated=6, is_there=False)

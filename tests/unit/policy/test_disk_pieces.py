@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvmha.policy import disk_pieces
-from kvmha.policy.disk_pieces import (
+from kvmha.policy.backups import disk_pieces
+from kvmha.policy.backups.disk_pieces import (
     SMALLEST,
     ZEROS,
     count_pieces,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.disk_snapshots import (
+from kvmha.policy.backups.disk_snapshots import (
     BACKUP,
     MANUAL,
     TIMER,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvmha.policy.drain_plan import DrainGuest, DrainTarget, plan_drain
-from kvmha.policy.migration_devices import COLD, DEPENDS, FORBIDS, LIVE, REFUSED, RULES_OUT, MigrationReason
+from kvmha.policy.migration.drain_plan import DrainGuest, DrainTarget, plan_drain
+from kvmha.policy.migration.migration_devices import COLD, DEPENDS, FORBIDS, LIVE, REFUSED, RULES_OUT, MigrationReason
 from kvmha.policy.migration_preflight import BACKUP, Preflight
 from tests import policy_invariants
 

@@ -6,9 +6,10 @@ import itertools
 
 import pytest
 
-from kvmha.policy import drill_gates, fencing_levels, protection
-from kvmha.policy.cluster_snapshot import REPLICA, FailedOperation, ReplicaScore, Resource
-from kvmha.policy.drill_gates import (
+from kvmha.policy import protection
+from kvmha.policy.cluster.cluster_snapshot import REPLICA, FailedOperation, ReplicaScore, Resource
+from kvmha.policy.drills import drill_gates
+from kvmha.policy.drills.drill_gates import (
     BACKUP,
     DISKS,
     DRILLS,
@@ -23,6 +24,7 @@ from kvmha.policy.drill_gates import (
     BackupState,
     DrillContext,
 )
+from kvmha.policy.fencing import fencing_levels
 from kvmha.policy.quorum import QuorumSettings, Voter, VotingDevice
 from tests import policy_invariants
 from tests.unit.policy.test_protection import FENCES, NOW, TRIALS, WEB1, WHOLE

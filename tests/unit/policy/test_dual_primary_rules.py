@@ -6,10 +6,10 @@ import itertools
 
 import pytest
 
-from kvmha.policy import dual_primary_rules
-from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S, SOURCE, TARGET, why_not_allow, why_not_promote_target
-from kvmha.policy.peer_data import NodeView
-from kvmha.policy.replica import Peer, PeerVolume, Replica, Volume
+from kvmha.policy.drbd import dual_primary_rules
+from kvmha.policy.drbd.dual_primary_rules import PROMOTION_WAIT_S, SOURCE, TARGET, why_not_allow, why_not_promote_target
+from kvmha.policy.drbd.peer_data import NodeView
+from kvmha.policy.drbd.replica import Peer, PeerVolume, Replica, Volume
 from tests import policy_invariants
 
 

@@ -6,7 +6,7 @@ import itertools
 
 import pytest
 
-from kvmha.policy.duplicates import MARGIN_S, DuplicateFinder
+from kvmha.policy.drills.duplicates import MARGIN_S, DuplicateFinder
 
 GUEST = frozenset({"guest web1"})
 NONE: frozenset[str] = frozenset()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.early_warnings import DAY_S, DeadLink, find_dead_links, find_warning_days
+from kvmha.policy.hosts.early_warnings import DAY_S, DeadLink, find_dead_links, find_warning_days
 
 
 def test_a_link_is_dead_only_to_a_node_that_is_online_and_reached_by_another():

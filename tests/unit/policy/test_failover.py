@@ -6,9 +6,10 @@ from itertools import combinations
 
 import pytest
 
-from kvmha.policy import failover, quorum
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, NodeFenceDevice, Resource
-from kvmha.policy.failover import FailureEvent, predict_failover
+from kvmha.policy import quorum
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, NodeFenceDevice, Resource
+from kvmha.policy.recovery import failover
+from kvmha.policy.recovery.failover import FailureEvent, predict_failover
 from tests import policy_invariants
 
 

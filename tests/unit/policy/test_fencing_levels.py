@@ -2,8 +2,8 @@
 
 import pytest
 
-from kvmha.policy import fencing_levels as model
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node, NodeFenceDevice
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node, NodeFenceDevice
+from kvmha.policy.fencing import fencing_levels as model
 
 
 def device(name, agent, level, **times):

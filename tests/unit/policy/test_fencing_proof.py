@@ -6,8 +6,8 @@ import itertools
 
 import pytest
 
-from kvmha.policy import fencing_proof
-from kvmha.policy.fencing_proof import FAILED, FRESH_S, OFF, ON, FencePath, FenceTrial
+from kvmha.policy.fencing import fencing_proof
+from kvmha.policy.fencing.fencing_proof import FAILED, FRESH_S, OFF, ON, FencePath, FenceTrial
 from kvmha.store.attributes import FENCE_TRIALS
 from tests import policy_invariants
 

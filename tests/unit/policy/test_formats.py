@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.formats import format_bytes, format_first, format_kib, format_list, format_mib
-from kvmha.policy.units import GIB, KIB, MIB, TIB
+from kvmha.policy.values.formats import format_bytes, format_first, format_kib, format_list, format_mib
+from kvmha.policy.values.units import GIB, KIB, MIB, TIB
 
 
 @pytest.mark.parametrize(("names", "text"), [("", ""), ("a", "a"), ("ab", "a or b"), ("abc", "a, b or c")])

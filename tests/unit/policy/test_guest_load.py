@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.guest_load import GuestCounters, compute_load
+from kvmha.policy.guests.guest_load import GuestCounters, compute_load
 
 BEFORE = GuestCounters(clock_s=10.0, cpu_s=5.0, vcpus=2, read=1000, written=0, received=50, sent=10)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.guest_performance import (
+from kvmha.policy.migration.guest_performance import (
     PerformanceCounters,
     PerformanceSample,
     compare_performance,

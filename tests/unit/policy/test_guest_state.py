@@ -6,8 +6,8 @@ import itertools
 
 import pytest
 
-from kvmha.policy.guest import GuestState
-from kvmha.policy.guest_state import (
+from kvmha.policy.guests.guest import GuestState
+from kvmha.policy.guests.guest_state import (
     DEFAULTS,
     DEGRADED,
     FAILED,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.histogram import make_histogram
+from kvmha.policy.values.histogram import make_histogram
 
 
 def test_a_duration_counts_for_each_bound_that_it_does_not_exceed():

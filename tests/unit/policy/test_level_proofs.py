@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import fencing_levels, level_proofs, level_tests
-from kvmha.policy.cluster_snapshot import NodeFenceDevice
-from kvmha.policy.fencing_proof import FencePath, power_cycle_trial
-from kvmha.policy.level_proofs import FAILED, PROVEN, UNFINISHED, UNTESTED
-from kvmha.policy.level_tests import LevelTest
+from kvmha.policy.cluster.cluster_snapshot import NodeFenceDevice
+from kvmha.policy.fencing import fencing_levels, level_proofs, level_tests
+from kvmha.policy.fencing.fencing_proof import FencePath, power_cycle_trial
+from kvmha.policy.fencing.level_proofs import FAILED, PROVEN, UNFINISHED, UNTESTED
+from kvmha.policy.fencing.level_tests import LevelTest
 
 AGENTS = {
     "bmc": "fence_redfish",

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import level_tests
-from kvmha.policy.fencing_proof import FencePath
-from kvmha.policy.level_tests import BEGUN, FAILED, PASSED, LevelTest
+from kvmha.policy.fencing import level_tests
+from kvmha.policy.fencing.fencing_proof import FencePath
+from kvmha.policy.fencing.level_tests import BEGUN, FAILED, PASSED, LevelTest
 from kvmha.store.attributes import LEVEL_TESTS
 
 STRIPS = LevelTest(

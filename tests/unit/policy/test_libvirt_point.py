@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot, LocationScore, Node, Resource
-from kvmha.policy.libvirt_point import with_answers
+from kvmha.policy.cluster.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot, LocationScore, Node, Resource
+from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.policy.protection import GuestProtection, ProtectionStatus
-from kvmha.policy.run_state import LibvirtAnswers
+from kvmha.policy.protection.libvirt_point import with_answers
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import migrated_guest
-from kvmha.policy.migrated_guest import CHANGED, UNREACHABLE, WELL, GuestView, NetworkView
+from kvmha.policy.migration import migrated_guest
+from kvmha.policy.migration.migrated_guest import CHANGED, UNREACHABLE, WELL, GuestView, NetworkView
 
 MAC = "52:54:00:00:00:07"
 OTHER = "52:54:00:00:00:08"

@@ -6,8 +6,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from kvmha.policy.migration_devices import COLD, DEVICE_EFFECTS, LIVE, REFUSED, VERDICTS, GuestDevice
-from kvmha.policy.migration_path import MigrationPath
+from kvmha.policy.hosts.processors import CpuComparison
+from kvmha.policy.migration.migration_devices import COLD, DEVICE_EFFECTS, LIVE, REFUSED, VERDICTS, GuestDevice
+from kvmha.policy.migration.migration_path import MigrationPath
 from kvmha.policy.migration_preflight import (
     ClusterNode,
     DrbdDisk,
@@ -17,7 +18,6 @@ from kvmha.policy.migration_preflight import (
     SchedulerPlacement,
     judge_migration,
 )
-from kvmha.policy.processors import CpuComparison
 from tests import policy_invariants
 
 N1 = ClusterNode(name="n1", is_online=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.network_links import Link, dead_members, why_link_cut
+from kvmha.policy.networks.network_links import Link, dead_members, why_link_cut
 
 
 def links(*rows):

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
-from kvmha.policy.node_room import list_room
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.hosts.node_room import list_room
 
 
 def guest(name, node, memory_mib):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import normalize
+from kvmha.policy.guests import normalize
 
 UUID = "c2177883-f1bb-47f0-914d-32a22e3a8804"
 

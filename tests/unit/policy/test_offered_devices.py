@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.foreign_machine import Card, Controller, Drive, Machine
-from kvmha.policy.offered_devices import fit_devices
+from kvmha.policy.imports.foreign_machine import Card, Controller, Drive, Machine
+from kvmha.policy.imports.offered_devices import fit_devices
 
 RHEL = {"virtio-scsi-pci", "virtio-net-pci", "e1000", "e1000e", "rtl8139", "ich9-ahci", "VGA"}
 

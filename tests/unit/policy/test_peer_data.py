@@ -12,10 +12,10 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvmha.policy import peer_data, promotion
-from kvmha.policy.peer_data import LEFT, WENT_ON, NodeView, PeerDataAccount
-from kvmha.policy.promotion import PromotionScores
-from kvmha.policy.replica import PRIMARY, SECONDARY, Peer, PeerVolume, Replica, Volume
+from kvmha.policy.drbd import peer_data, promotion
+from kvmha.policy.drbd.peer_data import LEFT, WENT_ON, NodeView, PeerDataAccount
+from kvmha.policy.drbd.promotion import PromotionScores
+from kvmha.policy.drbd.replica import PRIMARY, SECONDARY, Peer, PeerVolume, Replica, Volume
 from tests import policy_invariants
 
 DEPTH = 5

@@ -6,10 +6,10 @@ import itertools
 
 import pytest
 
-from kvmha.policy import peer_fencing
-from kvmha.policy.peer_data import NodeView
-from kvmha.policy.peer_fencing import CLAIM, CONSTRAIN, FENCE_PEER, GIVE_UP, STEP_DOWN, WAIT, decide_peer_fencing
-from kvmha.policy.replica import Replica, Volume
+from kvmha.policy.drbd import peer_fencing
+from kvmha.policy.drbd.peer_data import NodeView
+from kvmha.policy.drbd.peer_fencing import CLAIM, CONSTRAIN, FENCE_PEER, GIVE_UP, STEP_DOWN, WAIT, decide_peer_fencing
+from kvmha.policy.drbd.replica import Replica, Volume
 from tests import policy_invariants
 
 HERE = NodeView(name="n2", is_online=True)

@@ -6,9 +6,9 @@ import math
 
 import pytest
 
-from kvmha.policy.pool_growth import KEPT_POINTS, add_point, predict_full
-from kvmha.policy.pools import PoolUse
-from kvmha.policy.units import DAY_S, HOUR_S
+from kvmha.policy.disks.pool_growth import KEPT_POINTS, add_point, predict_full
+from kvmha.policy.disks.pools import PoolUse
+from kvmha.policy.values.units import DAY_S, HOUR_S
 
 START = 1_800_000_000
 

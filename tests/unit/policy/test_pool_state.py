@@ -7,10 +7,10 @@ import re
 
 import pytest
 
-from kvmha.policy import pool_state
-from kvmha.policy.pool_state import PoolFill, PoolProblem, PoolSample, describe_pool, judge_pool
-from kvmha.policy.pools import FULL_PERCENT, PoolDisk, PoolUse
-from kvmha.policy.units import DAY_S
+from kvmha.policy.disks import pool_state
+from kvmha.policy.disks.pool_state import PoolFill, PoolProblem, PoolSample, describe_pool, judge_pool
+from kvmha.policy.disks.pools import FULL_PERCENT, PoolDisk, PoolUse
+from kvmha.policy.values.units import DAY_S
 from kvmha.record import plain
 from kvmha.remedy import advise
 from kvmha.store.decoding import from_plain

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import cluster_processor
-from kvmha.policy.cluster_processor import LEVELS, choose_cpu, describe_cpu, find_differences, parse_cpu_name
-from kvmha.policy.processors import Cpu, CpuComparison, NodeProcessor, compare, format_features
+from kvmha.policy.hosts import cluster_processor
+from kvmha.policy.hosts.cluster_processor import LEVELS, choose_cpu, describe_cpu, find_differences, parse_cpu_name
+from kvmha.policy.hosts.processors import Cpu, CpuComparison, NodeProcessor, compare, format_features
 from kvmha.tools.domain.processor import has_unlisted_ht, parse_cpu, set_cpu
 
 BASE = ("cx16", *LEVELS["x86-64-v3"])

@@ -6,9 +6,9 @@ import itertools
 
 import pytest
 
-from kvmha.policy import promotion
-from kvmha.policy.data_loss import find_data_losses
-from kvmha.policy.peer_data import (
+from kvmha.policy.drbd import promotion
+from kvmha.policy.drbd.data_loss import find_data_losses
+from kvmha.policy.drbd.peer_data import (
     STANDINGS,
     NodeView,
     PeerDataAccount,
@@ -17,8 +17,8 @@ from kvmha.policy.peer_data import (
     mark_behind,
     update_knowledge,
 )
-from kvmha.policy.promotion import PromotionScore, PromotionScores, score_replica, why_not_promote
-from kvmha.policy.replica import Peer, PeerVolume, Replica, Volume
+from kvmha.policy.drbd.promotion import PromotionScore, PromotionScores, score_replica, why_not_promote
+from kvmha.policy.drbd.replica import Peer, PeerVolume, Replica, Volume
 from tests import policy_invariants
 
 SCORES = PromotionScores()

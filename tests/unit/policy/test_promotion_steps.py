@@ -6,10 +6,10 @@ import itertools
 
 import pytest
 
-from kvmha.policy import promotion_steps as steps
-from kvmha.policy.peer_data import NodeView
-from kvmha.policy.promotion_steps import PromotionProgress, decide_promotion
-from kvmha.policy.replica import Peer, PeerVolume, Replica
+from kvmha.policy.drbd import promotion_steps as steps
+from kvmha.policy.drbd.peer_data import NodeView
+from kvmha.policy.drbd.promotion_steps import PromotionProgress, decide_promotion
+from kvmha.policy.drbd.replica import Peer, PeerVolume, Replica
 
 VOLUMES = (PeerVolume(number=0, replication="Established", disk="UpToDate"),)
 PEER = Peer(name="n2", connection="Connected", role="Secondary", volumes=VOLUMES)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import fencing_proof, protection, quorum, timing
-from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.cluster_snapshot import (
+from kvmha.policy import protection, quorum, timing
+from kvmha.policy.backups.backup_plan import BackupSettings, ClusterBackups
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.cluster.cluster_snapshot import (
     FENCING,
     GUEST,
     INFINITY,
@@ -21,6 +21,7 @@ from kvmha.policy.cluster_snapshot import (
     ReplicaScore,
     Resource,
 )
+from kvmha.policy.fencing import fencing_proof
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
 
 NOW = 1_800_000_000.0

@@ -6,9 +6,16 @@ import itertools
 
 import pytest
 
-from kvmha.policy import recovery_objectives
 from kvmha.policy.protection import GuestProtection
-from kvmha.policy.recovery_objectives import BREAKS, KEEPS, NOT_PROMISED, UNKNOWN, LastVerdict, MeasuredRecovery
+from kvmha.policy.recovery import recovery_objectives
+from kvmha.policy.recovery.recovery_objectives import (
+    BREAKS,
+    KEEPS,
+    NOT_PROMISED,
+    UNKNOWN,
+    LastVerdict,
+    MeasuredRecovery,
+)
 from tests import policy_invariants
 
 NOW = 1_800_000_000.0

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from kvmha.policy import timing
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node, NodeFenceDevice, Resource
-from kvmha.policy.recovery_savings import find_savings
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node, NodeFenceDevice, Resource
+from kvmha.policy.recovery.recovery_savings import find_savings
 
 DEVICE = NodeFenceDevice(name="fence-n2", agent="fence_ipmilan", usual_s=1.5)
 GUEST = Resource(name="web1", agent="a", kind="guest", nodes=("n2",), start_s=1.0)

@@ -6,8 +6,8 @@ import itertools
 
 import pytest
 
-from kvmha.policy.redundancy import judge_redundancy
-from kvmha.policy.replica import REDUCED, WELL, Peer, PeerVolume, Replica, Volume, judge_health
+from kvmha.policy.drbd.redundancy import judge_redundancy
+from kvmha.policy.drbd.replica import REDUCED, WELL, Peer, PeerVolume, Replica, Volume, judge_health
 from kvmha.tools.drbd import parse_events
 from tests import policy_invariants
 from tests.drbd_recordings import VERSIONS, recorded

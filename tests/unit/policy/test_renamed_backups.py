@@ -11,8 +11,8 @@ from kvmha.actions.backup_store import catalog, differences
 from kvmha.cluster.state import steady_clock
 from kvmha.errors import UserError
 from kvmha.features.backup import manual_removal, removal
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.units import DAY_S
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.values.units import DAY_S
 from kvmha.tools.restic import Snapshot
 
 A = "aaaaaaaa-0000-4000-8000-000000000001"

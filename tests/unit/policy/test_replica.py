@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.replica import FAILED, REDUCED, WELL, Peer, PeerVolume, Replica, Volume, judge_health
+from kvmha.policy.drbd.replica import FAILED, REDUCED, WELL, Peer, PeerVolume, Replica, Volume, judge_health
 
 
 def replica(disk="UpToDate", *, peer_disk="UpToDate", connection="Connected", replication="Established", **more):

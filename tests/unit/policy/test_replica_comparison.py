@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import replica_comparison
-from kvmha.policy.pools import PoolDisk
-from kvmha.policy.replica_comparison import HARMLESS_KIB, ReplicaComparison
-from kvmha.policy.units import DAY_S, MIB, TIB
+from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.drbd import replica_comparison
+from kvmha.policy.drbd.replica_comparison import HARMLESS_KIB, ReplicaComparison
+from kvmha.policy.values.units import DAY_S, MIB, TIB
 
 NODES = ("n1", "n2")
 NOW = 1000 * DAY_S

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.resync_progress import ResyncSample, keep_recent, measure_resync
+from kvmha.policy.drbd.resync_progress import ResyncSample, keep_recent, measure_resync
 
 
 def test_speed_and_time_come_from_what_moved_of_late():

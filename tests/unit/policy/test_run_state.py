@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.guest import GuestState
-from kvmha.policy.run_state import ClusterGuest, LibvirtAnswers, judge_run_state
+from kvmha.policy.guests.guest import GuestState
+from kvmha.policy.guests.run_state import ClusterGuest, LibvirtAnswers, judge_run_state
 
 RUNS = GuestState(state="running", reason="booted")
 ASLEEP = GuestState(state="pmsuspended")

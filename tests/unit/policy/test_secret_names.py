@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.secret_names import is_secret
+from kvmha.policy.cluster.secret_names import is_secret
 
 
 @pytest.mark.parametrize(

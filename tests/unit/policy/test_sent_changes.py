@@ -7,10 +7,10 @@ import math
 
 import pytest
 
-from kvmha.policy import sent_changes
-from kvmha.policy.sent_changes import SentBackup, SentLine, SentPiece, format_line, pack, parse_line, unpack
-from kvmha.policy.stored_backups import Backup
-from kvmha.policy.units import MIB
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites import sent_changes
+from kvmha.policy.sites.sent_changes import SentBackup, SentLine, SentPiece, format_line, pack, parse_line, unpack
+from kvmha.policy.values.units import MIB
 
 BASE = Backup(
     id="0a", guest="web1", uuid="5e0f6a1c-0000-4000-8000-000000000001", at=100.0, is_frozen=False, checkpoint="kvmha-1",

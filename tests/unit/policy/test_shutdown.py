@@ -4,7 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.shutdown import UpsState, Wave, can_drain, cut_times, format_waves, predict_seconds, stop_waves
+from kvmha.policy.maintenance.shutdown import (
+    UpsState,
+    Wave,
+    can_drain,
+    cut_times,
+    format_waves,
+    predict_seconds,
+    stop_waves,
+)
 
 AFTER = {"web1": ("db1",), "web2": ("db1",), "db1": ("router",), "router": ()}
 WAVES = stop_waves(AFTER, {"web1": 60, "web2": 90, "db1": 150, "router": 60})

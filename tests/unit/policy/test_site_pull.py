@@ -7,13 +7,13 @@ import time
 
 import pytest
 
-from kvmha.policy import site_pull
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.disk_pieces import count_pieces, piece_size
-from kvmha.policy.pulled_backups import backup_error, parse_pieces, plan_change
-from kvmha.policy.site import TAKEN, Pull, Replica, SiteState, format_slow_line
-from kvmha.policy.stored_backups import Backup, choose_outdated
-from kvmha.policy.units import DAY_S
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.backups.disk_pieces import count_pieces, piece_size
+from kvmha.policy.backups.stored_backups import Backup, choose_outdated
+from kvmha.policy.sites import site_pull
+from kvmha.policy.sites.pulled_backups import backup_error, parse_pieces, plan_change
+from kvmha.policy.sites.site import TAKEN, Pull, Replica, SiteState, format_slow_line
+from kvmha.policy.values.units import DAY_S
 
 MIB = 1 << 20
 GIB = 1 << 30

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import site_status
-from kvmha.policy.backup_records import UpkeepRecord
-from kvmha.policy.site import Pull, Rehearsal, Replica, SiteSettings, SiteState
-from kvmha.policy.site_switch import Absence, Watch
+from kvmha.policy.backups.backup_records import UpkeepRecord
+from kvmha.policy.sites import site_status
+from kvmha.policy.sites.site import Pull, Rehearsal, Replica, SiteSettings, SiteState
+from kvmha.policy.sites.site_switch import Absence, Watch
 
 NOW = 1_800_000_000.0
 DAY = 86_400

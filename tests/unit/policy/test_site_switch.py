@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.site_switch import Absence, TurnError, end_absence
+from kvmha.policy.sites.site_switch import Absence, TurnError, end_absence
 
 AWAY = Absence(turn=7, is_away=True, at=2000.0)
 

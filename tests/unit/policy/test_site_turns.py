@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.site_switch import Absence, TurnError, end_absence, open_absence
+from kvmha.policy.sites.site_switch import Absence, TurnError, end_absence, open_absence
 
 
 def test_a_switch_that_was_cancelled_does_not_stop_the_guest():

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import split_brain
-from kvmha.policy.formats import format_kib
-from kvmha.policy.split_brain import SplitReplica, compare_data, format_duration, why_not_discard
+from kvmha.policy.drbd import split_brain
+from kvmha.policy.drbd.split_brain import SplitReplica, compare_data, format_duration, why_not_discard
+from kvmha.policy.values.formats import format_kib
 
 COMMON = "66389A5C7B517562"
 ONE = "16BD152E83A22EB8"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.start_checks import (
+from kvmha.policy.guests.start_checks import (
     ABSENT,
     ACTIVE,
     ANSWERS,

@@ -6,9 +6,9 @@ import json
 
 import pytest
 
-from kvmha.policy import start_files
-from kvmha.policy.start_files import format_report, parse_node_reports, parse_report, renew_report
-from kvmha.policy.units import HOUR_S
+from kvmha.policy.guests import start_files
+from kvmha.policy.guests.start_files import format_report, parse_node_reports, parse_report, renew_report
+from kvmha.policy.values.units import HOUR_S
 from kvmha.store.attributes import START_FILES
 
 NOW = 1_800_000_000.0

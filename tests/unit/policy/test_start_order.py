@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.start_order import find_circle, put_named_first, start_waves
+from kvmha.policy.guests.start_order import find_circle, put_named_first, start_waves
 
 CHAIN = {"web": ("db", "gone"), "db": ("dns",), "dns": (), "mail": ()}
 CIRCLE = {"a": ("b",), "b": ("c", "dns"), "c": ("a",), "web": ("a",), "dns": ()}

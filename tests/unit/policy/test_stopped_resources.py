@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import protection, stopped_resources
-from kvmha.policy.cluster_snapshot import (
+from kvmha.policy import protection
+from kvmha.policy.cluster import stopped_resources
+from kvmha.policy.cluster.cluster_snapshot import (
     ADDRESS,
     FENCING,
     INFINITY,

@@ -8,10 +8,10 @@ import time
 
 import pytest
 
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.stored_backups import Backup, choose_outdated, find_foreign, find_usual
-from kvmha.policy.units import DAY_S
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.backups.stored_backups import Backup, choose_outdated, find_foreign, find_usual
+from kvmha.policy.values.units import DAY_S
 
 SETTINGS = BackupSettings(
     repository="", password_file="", keep={"daily": 7, "weekly": 5, "monthly": 12}, window="22:00-06:00"

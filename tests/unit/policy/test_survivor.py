@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as some
 
-from kvmha.policy import decisions, failover, quorum, survivor
-from kvmha.policy.cluster_snapshot import (
+from kvmha.policy import quorum
+from kvmha.policy.cluster.cluster_snapshot import (
     FENCING,
     GUEST,
     INFINITY,
@@ -19,8 +19,11 @@ from kvmha.policy.cluster_snapshot import (
     ReplicaScore,
     Resource,
 )
-from kvmha.policy.failover import FailureEvent
-from kvmha.policy.survivor import CHANGE, KEEP, REFUSE, choose_survivor
+from kvmha.policy.fencing import survivor
+from kvmha.policy.fencing.survivor import CHANGE, KEEP, REFUSE, choose_survivor
+from kvmha.policy.journal import decisions
+from kvmha.policy.recovery import failover
+from kvmha.policy.recovery.failover import FailureEvent
 from tests import policy_invariants
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import thin_layout, thin_room
-from kvmha.policy.thin_room import Space
+from kvmha.policy.disks import thin_layout, thin_room
+from kvmha.policy.disks.thin_room import Space
 
 TB = 10**12
 

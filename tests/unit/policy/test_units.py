@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.units import GIB, MIB, parse_duration, parse_size
+from kvmha.policy.values.units import GIB, MIB, parse_duration, parse_size
 
 
 @pytest.mark.parametrize(

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy import whatif_answer
-from kvmha.policy.action_times import PlanMoment
-from kvmha.policy.cluster_snapshot import ADDRESS, GUEST, ClusterSnapshot, Node, Resource
-from kvmha.policy.failover import FailureEvent, predict_failover
+from kvmha.policy.cluster.action_times import PlanMoment
+from kvmha.policy.cluster.cluster_snapshot import ADDRESS, GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.recovery import whatif_answer
+from kvmha.policy.recovery.failover import FailureEvent, predict_failover
+from kvmha.policy.recovery.whatif_answer import HELD, STARTS, STOPS, TWICE, Fate, SimulatedEvents
 from kvmha.policy.timing import exact_time
-from kvmha.policy.whatif_answer import HELD, STARTS, STOPS, TWICE, Fate, SimulatedEvents
 
 OFF = ClusterSnapshot(
     nodes=(Node(name="n1"), Node(name="n2"), Node(name="n3")),

@@ -7,8 +7,8 @@ import pytest
 from kvmha.host import CommandFailed, Completed
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
-from kvmha.resources.virtual_domain import stop_helper
-from kvmha.resources.virtual_domain.stop_tasks import StopTasks
+from kvmha.resources.virtual_domain.stopping import stop_helper
+from kvmha.resources.virtual_domain.stopping.stop_tasks import StopTasks
 from tests.fakes import FakeHost, FakeLibvirt
 
 

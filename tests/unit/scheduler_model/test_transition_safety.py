@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from kvmha.policy.cluster_snapshot import (
+from kvmha.policy.cluster.cluster_snapshot import (
     FENCING,
     GUEST,
     INFINITY,

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha.ocf.agent import OcfError
-from kvmha.resources.virtual_domain import disk_record
+from kvmha.resources.virtual_domain.disks import disk_record
 from kvmha.storage import left_disks
 from kvmha.store.files import LEFT_DISKS
 from kvmha.tools.pacemaker import attrd_updater, guest_definitions

@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 import pytest
 
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy.disk_places import (
+from kvmha.policy.disks.disk_places import (
     OWN,
     SHARED,
     DiskRecord,
@@ -15,7 +15,8 @@ from kvmha.policy.disk_places import (
     find_other_disks,
     parse_record,
 )
-from kvmha.resources.virtual_domain import VirtualDomain, disk_record
+from kvmha.resources.virtual_domain import VirtualDomain
+from kvmha.resources.virtual_domain.disks import disk_record
 from kvmha.storage import places
 from kvmha.store import blocks
 from kvmha.tools.block.block_device import BLOCK, BY_NUMBER

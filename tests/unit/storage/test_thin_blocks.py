@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.units import KIB, MIB
+from kvmha.policy.values.units import KIB, MIB
 from kvmha.storage.thin_blocks import ThinBlocks
 
 

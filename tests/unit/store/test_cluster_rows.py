@@ -82,7 +82,7 @@ def test_only_one_module_writes_node_attributes_beside_the_agent_of_drbd():
     assert {name for name in writers if not name.startswith("resources/drbd/")} == {
         f"{PACEMAKER}node_attributes.py",
         # A stop reaches it, and must not reach crm_attribute.
-        "resources/virtual_domain/start_wait.py",
+        "resources/virtual_domain/starting/start_wait.py",
     }
 
 

@@ -9,10 +9,13 @@ from hypothesis import given, settings
 
 from kvmha.cli import main
 from kvmha.errors import UserError
-from kvmha.policy import decision_tags, decisions, failover, placement, start_checks, timing, whatif_answer
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, NodeFenceDevice, Resource
+from kvmha.policy import placement, timing
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, NodeFenceDevice, Resource
+from kvmha.policy.cluster.scheduler_plan import FENCE, PlannedAction, PlannedChange, PlannedTransition
+from kvmha.policy.guests import start_checks
+from kvmha.policy.journal import decision_tags, decisions
 from kvmha.policy.placement import admission, hosts_and_guests
-from kvmha.policy.scheduler_plan import FENCE, PlannedAction, PlannedChange, PlannedTransition
+from kvmha.policy.recovery import failover, whatif_answer
 from kvmha.store import decision_journal
 from kvmha.store.files import DECISIONS
 from tests.fakes import FakeHost
@@ -89,7 +92,7 @@ def test_another_answer_is_shown_by_its_place(capsys):
             id="foreign",
         ),
         pytest.param(
-            {"inputs": {"before": {"record": "kvmha.policy.decisions:repeat_decision", "fields": {}}}},
+            {"inputs": {"before": {"record": "kvmha.policy.journal.decisions:repeat_decision", "fields": {}}}},
             "no such type in this version",
             id="no-record",
         ),
@@ -214,7 +217,7 @@ def test_of_large_ones_fewer_are_kept(monkeypatch):
 
 def test_a_journal_that_cannot_be_written_stops_nobody(mocker):
     host = JournalHost()
-    logged = mocker.patch("kvmha.system_log.write")
+    logged = mocker.patch("kvmha.host.system_log.write")
     mocker.patch.object(host, "write", side_effect=OSError(28, "No space left on device"))
     assert admitted(host) == ""
     assert "No space left on device" in logged.call_args.args[1]
@@ -228,7 +231,7 @@ def test_the_records_that_decisions_can_hold_are_those_with_a_tag():
 
 def test_a_record_without_a_tag_stops_nobody(mocker):
     host = JournalHost()
-    logged = mocker.patch("kvmha.system_log.write")
+    logged = mocker.patch("kvmha.host.system_log.write")
     assert decision_journal.record(host, "start", {}, decisions.Replay(is_same=True), subject="", summary="") == ""
     assert "decisions:Replay has no tag" in logged.call_args.args[1]
 
@@ -324,7 +327,7 @@ def test_the_large_ones_have_so_much_room_together(monkeypatch):
 
 def test_what_is_too_large_to_be_read_back_is_not_written(monkeypatch, mocker):
     monkeypatch.setattr(decision_journal, "MAX_ENTRY_BYTES", 100)
-    logged = mocker.patch("kvmha.system_log.write")
+    logged = mocker.patch("kvmha.host.system_log.write")
     host = JournalHost()
     assert (admitted(host), decision_journal.entry_ids(host)) == ("", [])
     assert "decision not written, it has" in logged.call_args.args[1]
@@ -348,7 +351,7 @@ def test_whatever_is_decided_is_made_again(seed):
 
 
 def test_a_decision_is_in_the_systems_log_with_its_id(mocker):
-    written = mocker.patch("kvmha.system_log.write")
+    written = mocker.patch("kvmha.host.system_log.write")
     name = admitted(JournalHost())
     assert name in written.call_args.args[1]
     assert (written.call_args.kwargs["fields"]["EVENT"], written.call_args.kwargs["fields"]["DECISION"]) == (

@@ -17,7 +17,7 @@ from kvmha.record import MESSAGE_AS_SAID, Record, plain
 from kvmha.store.decoding import SIMPLE_TYPES, WrongJson, from_plain
 
 if TYPE_CHECKING:
-    from kvmha.policy.replica import DiskState
+    from kvmha.policy.drbd.replica import DiskState
 
 Level = Literal["well", "bad"]
 

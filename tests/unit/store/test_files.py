@@ -17,7 +17,9 @@ from kvmha.features.reconcile import departures
 from kvmha.nodes import lock
 from kvmha.ocf import state_file
 from kvmha.resources.drbd import peer_data_store
-from kvmha.resources.virtual_domain import migration_checks, migration_history, node_memory, started_domains
+from kvmha.resources.virtual_domain import started_domains
+from kvmha.resources.virtual_domain.migration import migration_checks, migration_history
+from kvmha.resources.virtual_domain.starting import node_memory
 from kvmha.store import decision_journal, files
 from kvmha.store.row import TEXT
 from kvmha.tools.network import guest_ports

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.host import Completed
-from kvmha.policy.fencing_proof import SAID_LIMIT
+from kvmha.policy.fencing.fencing_proof import SAID_LIMIT
 from kvmha.tools.fencing.agent_errors import describe_failure
 
 REQUESTS = (

@@ -10,7 +10,7 @@ from kvmha.cluster.check.remedies import set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, Problem, Rule, RuleResult
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
-from kvmha.policy.host_facts import NFS, StorageLayer
+from kvmha.policy.hosts.host_facts import NFS, StorageLayer
 from kvmha.remedy import advise, advise_step
 
 AREA = "storage"

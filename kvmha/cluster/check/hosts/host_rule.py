@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from kvmha.cluster.check.rule import Unknown
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts, definition_path
-from kvmha.policy.host_facts import GuestDisk, HostFacts
+from kvmha.policy.hosts.host_facts import GuestDisk, HostFacts
 from kvmha.remedy import advise, with_remedy
 
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from kvmha.cluster.check.hosts.host_rule import hosts_with
 from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule, RuleResult
 from kvmha.cluster.facts import Facts
-from kvmha.policy.units import KIB_PER_GIB, KIB_PER_MIB
+from kvmha.policy.values.units import KIB_PER_GIB, KIB_PER_MIB
 from kvmha.remedy import SHELL, advise_step
 
 AREA = "memory"

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from kvmha.cluster.check.hosts.host_rule import known_hosts
 from kvmha.cluster.check.rule import ERROR, NODES, WARNING, Problem, Rule, RuleResult, Unknown
 from kvmha.cluster.facts import Facts
-from kvmha.policy import thin_layout
+from kvmha.policy.disks import thin_layout
 from kvmha.remedy import advise_step
 from kvmha.tools.block import dmsetup
 from kvmha.tools.linux import security_modules

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from kvmha.cluster.check.hosts.host_rule import disks_of_guests, known_hosts
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule, RuleResult
 from kvmha.cluster.facts import Facts
-from kvmha.policy.formats import format_count
-from kvmha.policy.host_facts import DRBD, MULTIPATH, NFS, StorageLayer
+from kvmha.policy.hosts.host_facts import DRBD, MULTIPATH, NFS, StorageLayer
+from kvmha.policy.values.formats import format_count
 from kvmha.remedy import advise_step
 
 AREA = "storage"

@@ -13,9 +13,9 @@ from kvmha.cluster.check.remedies import set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, RuleResult, Unknown
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
-from kvmha.policy import guest_state, timing
-from kvmha.policy.formats import format_count
-from kvmha.policy.host_facts import (
+from kvmha.policy import timing
+from kvmha.policy.guests import guest_state
+from kvmha.policy.hosts.host_facts import (
     DRBD,
     FC,
     ISCSI,
@@ -29,6 +29,7 @@ from kvmha.policy.host_facts import (
     StorageWait,
     storage_wait,
 )
+from kvmha.policy.values.formats import format_count
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.error_policy import STOP
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT

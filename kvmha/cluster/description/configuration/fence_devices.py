@@ -11,8 +11,9 @@ from kvmha.cluster.description.configuration.settings import (
 )
 from kvmha.cluster.description.fields import ClusterDescription, Sbd
 from kvmha.cluster.description.fields.nodes import LATER
-from kvmha.policy import power_agents, timing
-from kvmha.policy.fencing_levels import WATCHDOG
+from kvmha.policy import timing
+from kvmha.policy.fencing import power_agents
+from kvmha.policy.fencing.fencing_levels import WATCHDOG
 from kvmha.tools.fencing.fence_agent import PLUG_OPTIONS
 from kvmha.tools.pacemaker.cib import Alert, FencingLevel, Location, Operation, Resource
 

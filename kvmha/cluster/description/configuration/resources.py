@@ -19,12 +19,13 @@ from kvmha.cluster.description.configuration.settings import (
 )
 from kvmha.cluster.description.fields import Booth, ClusterDescription, DrbdResource, FloatingIP, Guest, Node
 from kvmha.cluster.description.resource_ids import drbd_clone_id, drbd_device_id
-from kvmha.policy import start_checks, timing
-from kvmha.policy.cluster_snapshot import UNCOUNTED
-from kvmha.policy.guest_state import WAIT_META
-from kvmha.policy.network_links import split_zone
-from kvmha.policy.service_check import MONITOR_SLACK_S
-from kvmha.policy.start_order import start_waves
+from kvmha.policy import timing
+from kvmha.policy.cluster.cluster_snapshot import UNCOUNTED
+from kvmha.policy.guests import start_checks
+from kvmha.policy.guests.guest_state import WAIT_META
+from kvmha.policy.guests.service_check import MONITOR_SLACK_S
+from kvmha.policy.guests.start_order import start_waves
+from kvmha.policy.networks.network_links import split_zone
 from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT, DRBD_AGENT, GUEST_AGENT
 from kvmha.tools.pacemaker.cib import (
     Colocation,

@@ -50,7 +50,7 @@ from kvmha.cluster.description.fields.resources import (
 )
 from kvmha.cluster.description.fields.site import SITE
 from kvmha.cluster.description.yaml_reader import Field
-from kvmha.policy.site import SiteSettings
+from kvmha.policy.sites.site import SiteSettings
 
 BY_PACEMAKER = "written by Pacemaker itself (leave it out)"
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cluster.description.yaml_reader import Field
-from kvmha.policy import cluster_processor
+from kvmha.policy.hosts import cluster_processor
 
 
 def _parse_cpu(text: str) -> str:

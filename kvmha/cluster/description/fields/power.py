@@ -9,7 +9,7 @@ from typing import Any
 from kvmha.cluster.description import parsers
 from kvmha.cluster.description.fields.keys import NODE_NAME
 from kvmha.cluster.description.yaml_reader import Field, number_field
-from kvmha.policy.shutdown import split_ups
+from kvmha.policy.maintenance.shutdown import split_ups
 
 EXPECTED_UPS = "NAME@HOST or NAME@HOST:PORT, with a host that all nodes reach"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvmha.policy.site import SiteSettings
+from kvmha.policy.sites.site import SiteSettings
 from kvmha.record import Record
 
 

@@ -16,8 +16,8 @@ from kvmha.features.drill.faults.plan import (
 )
 from kvmha.host import SIGKILL, Host
 from kvmha.nodes.calls import Call, Nothing
-from kvmha.policy.formats import format_list
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.values.formats import format_list
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.store.files import KILLED_AGENT

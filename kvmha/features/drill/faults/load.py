@@ -21,7 +21,7 @@ from kvmha.features.drill.faults.storage import MOUNTS, SHARED_SPACE, find_file_
 from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.nodes.calls import Call, Nothing
-from kvmha.policy.units import KIB, MIB
+from kvmha.policy.values.units import KIB, MIB
 from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.linux import capacity, meminfo

@@ -16,8 +16,8 @@ from kvmha.features.drill.faults.plan import (
 )
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.policy.peer_data import is_same_node
-from kvmha.policy.replica import PRIMARY
+from kvmha.policy.drbd.peer_data import is_same_node
+from kvmha.policy.drbd.replica import PRIMARY
 from kvmha.remedy import about
 from kvmha.store.files import DRILL_TABLE
 from kvmha.tools import drbd

@@ -13,10 +13,10 @@ from kvmha.actions.pools import held_disks
 from kvmha.errors import UserError
 from kvmha.features.guests.disks.changed_guest import LARGEST, DiskOutcome, GuestDisks, claim_guest
 from kvmha.host import Host
-from kvmha.policy.formats import format_bytes
-from kvmha.policy.pools import DELETING, READY, PoolDisk
-from kvmha.policy.unfinished_work import ADD, REMOVE
-from kvmha.policy.units import MIB, parse_size
+from kvmha.policy.cluster.unfinished_work import ADD, REMOVE
+from kvmha.policy.disks.pools import DELETING, READY, PoolDisk
+from kvmha.policy.values.formats import format_bytes
+from kvmha.policy.values.units import MIB, parse_size
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import disk_elements

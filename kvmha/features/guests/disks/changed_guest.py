@@ -21,8 +21,8 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.features.guests.live_guest import LiveGuest
 from kvmha.host import CommandError, Host
-from kvmha.policy.pools import PoolDisk
-from kvmha.policy.units import TIB
+from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.values.units import TIB
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain.disk_elements import name_source

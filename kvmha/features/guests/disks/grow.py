@@ -7,10 +7,10 @@ from kvmha.errors import UserError
 from kvmha.features.guests.disks.changed_guest import LARGEST, DiskOutcome, GuestDisks, claim_guest
 from kvmha.features.guests.disks.images import INFO_TIMEOUT_S, GuestImage
 from kvmha.host import CommandError, CommandFailed, Host
-from kvmha.policy.formats import format_bytes, format_size
-from kvmha.policy.pools import PoolDisk
-from kvmha.policy.unfinished_work import GROW
-from kvmha.policy.units import parse_size
+from kvmha.policy.cluster.unfinished_work import GROW
+from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.values.formats import format_bytes, format_size
+from kvmha.policy.values.units import parse_size
 from kvmha.remedy import about
 from kvmha.storage import layers
 from kvmha.tools.domain.disk_elements import name_source

@@ -12,7 +12,7 @@ from kvmha.actions.pools import held_disks, used_parts
 from kvmha.errors import UserError
 from kvmha.features.guests.disks.changed_guest import GuestDisks
 from kvmha.host import CommandError
-from kvmha.policy.byte_ranges import Ranges
+from kvmha.policy.backups.byte_ranges import Ranges
 from kvmha.remedy import about
 from kvmha.storage import layers
 from kvmha.storage.copier import TIMEOUT_S, DiskImage, copy_disk, copy_parts

@@ -11,7 +11,7 @@ from kvmha.actions.guest_config.change import GuestChange
 from kvmha.errors import UserError
 from kvmha.features.guests.disks.changed_guest import GuestDisks
 from kvmha.host import CommandError
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.disks.pools import PoolDisk
 from kvmha.remedy import about
 from kvmha.storage import disk_switch
 from kvmha.tools.domain import disk_elements

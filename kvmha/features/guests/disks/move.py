@@ -21,9 +21,9 @@ from kvmha.features.guests.disks import mirror
 from kvmha.features.guests.disks.changed_guest import DiskOutcome, DiskResult, GuestDisks, claim_guest
 from kvmha.features.guests.disks.images import GuestImage
 from kvmha.host import CommandError, Host
-from kvmha.policy.formats import format_bytes, format_size
-from kvmha.policy.pools import DELETING, MAKING, PoolDisk
-from kvmha.policy.unfinished_work import MOVE
+from kvmha.policy.cluster.unfinished_work import MOVE
+from kvmha.policy.disks.pools import DELETING, MAKING, PoolDisk
+from kvmha.policy.values.formats import format_bytes, format_size
 from kvmha.remedy import about, advise
 from kvmha.storage import left_disks
 from kvmha.tools.domain import disk_elements, find_attribute

@@ -13,9 +13,9 @@ from kvmha.errors import UserError, no_such
 from kvmha.features.guests import overview
 from kvmha.features.guests.overview import GuestOverview
 from kvmha.host import CommandError, Host
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.pools import DELETING, KEPT_S, READY, PoolDisk
-from kvmha.policy.unfinished_work import REMOVE
+from kvmha.policy.cluster.unfinished_work import REMOVE
+from kvmha.policy.disks.pools import DELETING, KEPT_S, READY, PoolDisk
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.tools import libvirt

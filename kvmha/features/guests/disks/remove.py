@@ -7,7 +7,7 @@ from kvmha.actions.guest_config import change
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.features.guests.disks.changed_guest import DiskOutcome, GuestDisks, claim_guest
 from kvmha.host import Host
-from kvmha.policy.unfinished_work import ADD, REMOVE
+from kvmha.policy.cluster.unfinished_work import ADD, REMOVE
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, name_source

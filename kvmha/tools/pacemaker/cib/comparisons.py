@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.replica_comparison import ReplicaComparison
+from kvmha.policy.drbd.replica_comparison import ReplicaComparison
 from kvmha.store.blocks import COMPARISONS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Cib, Element, own_properties, pool_disks

@@ -9,12 +9,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Mapping
 
-from kvmha.policy.booleans import is_true
-from kvmha.policy.cluster_snapshot import INFINITY
-from kvmha.policy.holds import REPLICA_BANS
-from kvmha.policy.network_links import normalize_address
+from kvmha.policy.cluster.booleans import is_true
+from kvmha.policy.cluster.cluster_snapshot import INFINITY
+from kvmha.policy.cluster.holds import REPLICA_BANS
+from kvmha.policy.cluster.secret_names import is_secret
+from kvmha.policy.networks.network_links import normalize_address
 from kvmha.policy.placement import node_attributes
-from kvmha.policy.secret_names import is_secret
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import holds
 from kvmha.tools.pacemaker.cib import records as cib

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from typing import Final, Literal
 
-from kvmha.policy.secret_names import is_secret
+from kvmha.policy.cluster.secret_names import is_secret
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import applied_digests, definition_changes

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.disk_places import DiskRecord, parse_record, property_name
+from kvmha.policy.disks.disk_places import DiskRecord, parse_record, property_name
 from kvmha.store.blocks import PLACES
 from kvmha.tools.pacemaker.cib import Element, own_properties
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.dates import format_utc
+from kvmha.host.dates import format_utc
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

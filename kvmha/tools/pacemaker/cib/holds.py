@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 
-from kvmha.policy import holds as kinds
-from kvmha.policy.holds import Hold
+from kvmha.policy.cluster import holds as kinds
+from kvmha.policy.cluster.holds import Hold
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import editor
 from kvmha.tools.pacemaker.crm_mon import parse_time

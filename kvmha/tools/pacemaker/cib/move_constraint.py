@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy.holds import DISK_COPY, MOVE, MOVES, RESTART, STAYS
+from kvmha.policy.cluster.holds import DISK_COPY, MOVE, MOVES, RESTART, STAYS
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import editor, holds
 from kvmha.tools.pacemaker.cib.editor import add_operation, find_element, set_value

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from kvmha.errors import UserError
-from kvmha.policy.pool_users import is_named
-from kvmha.policy.pools import DELETING
+from kvmha.policy.disks.pool_users import is_named
+from kvmha.policy.disks.pools import DELETING
 from kvmha.remedy import about, advise
 from kvmha.store.blocks import DISKS
 from kvmha.tools.domain import parse_identity

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 
-from kvmha.policy.holds import CUT_NETWORK
+from kvmha.policy.cluster.holds import CUT_NETWORK
 from kvmha.tools.pacemaker.cib import Element, editor, holds
 
 WEAK = re.compile(r"-[0-9]{1,5}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, CommandTimeout, Host
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.disks.pools import PoolDisk
 from kvmha.store.blocks import DELETED_MINOR, DISKS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, own_properties

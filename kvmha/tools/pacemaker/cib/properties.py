@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvmha.policy.program_version import parse_version
+from kvmha.policy.hosts.program_version import parse_version
 
 RENAMED = {
     "fencing-enabled": "stonith-enabled",

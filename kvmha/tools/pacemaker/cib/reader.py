@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
-from kvmha.policy.guest_state import WAIT_META
-from kvmha.policy.scores import parse_score
+from kvmha.policy.cluster.scores import parse_score
+from kvmha.policy.guests.guest_state import WAIT_META
 from kvmha.tools.pacemaker.cib import history_marks, holds
 from kvmha.tools.pacemaker.cib.editor import find_configuration, read_attributes
 from kvmha.tools.pacemaker.cib.fence_delay import BLOCK_SUFFIX

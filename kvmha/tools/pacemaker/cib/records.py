@@ -11,12 +11,12 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from kvmha.policy.booleans import is_true
+from kvmha.policy.cluster.booleans import is_true
 from kvmha.record import Record
 from kvmha.tools.pacemaker.times import parse_interval_ms
 
 if TYPE_CHECKING:
-    from kvmha.policy.cluster_snapshot import ResourceRole
+    from kvmha.policy.cluster.cluster_snapshot import ResourceRole
     from kvmha.tools.pacemaker.cib.holds import CibHold
 
 STONITH = "stonith"

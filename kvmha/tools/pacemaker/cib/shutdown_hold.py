@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvmha.policy.holds import SHUTDOWN
+from kvmha.policy.cluster.holds import SHUTDOWN
 from kvmha.tools.pacemaker.cib import Element, editor, holds
 
 SINCE = "-since-"

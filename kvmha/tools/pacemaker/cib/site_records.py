@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.policy import site_records
-from kvmha.policy.site import SiteState
+from kvmha.policy.sites import site_records
+from kvmha.policy.sites.site import SiteState
 from kvmha.store.blocks import REPLICAS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, own_properties

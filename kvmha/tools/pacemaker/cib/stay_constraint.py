@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from kvmha.policy.holds import STAY, STAYS, TARGET
+from kvmha.policy.cluster.holds import STAY, STAYS, TARGET
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import editor, holds, move_constraint, node_status
 

@@ -11,13 +11,13 @@ import hashlib
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from kvmha.policy import backup_records
-from kvmha.policy.backup_records import BackupRecord
+from kvmha.policy.backups import backup_records
+from kvmha.policy.backups.backup_records import BackupRecord
 from kvmha.store.blocks import BACKUPS
 from kvmha.tools.pacemaker.cib import Element, node_status, own_properties
 
 if TYPE_CHECKING:
-    from kvmha.policy.backup_plan import BackupSettings
+    from kvmha.policy.backups.backup_plan import BackupSettings
 
 
 def describe_guests(root: Element, settings: BackupSettings, guests: Iterable[str]) -> dict[str, set[str]]:

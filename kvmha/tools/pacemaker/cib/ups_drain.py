@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from kvmha.policy.booleans import is_true
+from kvmha.policy.cluster.booleans import is_true
 from kvmha.record import Record
 from kvmha.store.attributes import UPS_STANDBY
 from kvmha.tools.pacemaker.cib import Element, editor

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.policy.cluster_snapshot import ResourceRole
+    from kvmha.policy.cluster.cluster_snapshot import ResourceRole
 
 ROLES: dict[str, ResourceRole] = {"Master": "Promoted", "Slave": "Unpromoted"}
 """The older names of the roles, which Pacemaker 2.1 takes and no longer writes."""

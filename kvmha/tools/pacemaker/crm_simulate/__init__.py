@@ -6,8 +6,8 @@ import re
 
 from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed
-from kvmha.policy.program_version import parse_version
-from kvmha.policy.scheduler_plan import PlannedAction, PlannedChange, list_stuck
+from kvmha.policy.cluster.scheduler_plan import PlannedAction, PlannedChange, list_stuck
+from kvmha.policy.hosts.program_version import parse_version
 from kvmha.record import Record
 
 TYPE_CHECKING = False

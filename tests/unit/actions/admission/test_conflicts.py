@@ -8,7 +8,7 @@ from kvmha.cluster import check
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state.cluster import gather_definitions
 from kvmha.cluster.state.resources import _with_taken_ports
-from kvmha.policy.cluster_snapshot import GUEST, Resource
+from kvmha.policy.cluster.cluster_snapshot import GUEST, Resource
 from kvmha.tools.pacemaker import cib
 from tests.unit.features.guests.commands import put, refuses, run, stored
 

@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.actions.admission import definition, other_nodes
 from kvmha.actions.admission.other_nodes import OtherNode
-from kvmha.policy.guest import GuestIdentity, GuestState
+from kvmha.policy.guests.guest import GuestIdentity, GuestState
 from kvmha.tools.libvirt import Domain, Folder, LibvirtUnreachable, PersistentDomain
 from kvmha.tools.libvirt.start_objects import Verdict
 from tests.fakes import FakeHost

@@ -6,8 +6,8 @@ import pytest
 
 from kvmha.actions.admission import room_check
 from kvmha.errors import UserError
-from kvmha.policy import decisions
-from kvmha.policy.cluster_snapshot import FENCING, GUEST, ClusterSnapshot, Node, ReplicaScore, Resource
+from kvmha.policy.cluster.cluster_snapshot import FENCING, GUEST, ClusterSnapshot, Node, ReplicaScore, Resource
+from kvmha.policy.journal import decisions
 from kvmha.policy.placement import cluster_from_snapshot
 from kvmha.store import decision_journal
 from tests.fakes import FakeHost

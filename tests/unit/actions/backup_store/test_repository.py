@@ -10,7 +10,7 @@ import pytest
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.actions.backup_store.repository import _read_environment, open_repository
 from kvmha.errors import UserError
-from kvmha.policy.backup_plan import BackupSettings
+from kvmha.policy.backups.backup_plan import BackupSettings
 from kvmha.tools.restic import RepositoryMissingError
 from tests.fakes import FakeHost
 from tests.unit.features.backup.test_cluster_records import Cluster

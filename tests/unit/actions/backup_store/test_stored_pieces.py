@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from kvmha.actions.backup_store.stored_pieces import PieceReader
-from kvmha.policy.pulled_backups import LARGEST_DISK
-from kvmha.policy.stored_backups import Backup
-from kvmha.policy.units import GIB, TIB
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.sites.pulled_backups import LARGEST_DISK
+from kvmha.policy.values.units import GIB, TIB
 from tests.fakes import FakeHost
 
 

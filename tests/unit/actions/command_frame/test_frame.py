@@ -15,7 +15,7 @@ from kvmha.errors import UserError
 from kvmha.host import Completed, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.lock import HeldError
-from kvmha.policy.claims import CHANGE, CONTROL, DRAIN, MIGRATE, READ, STOP
+from kvmha.policy.cluster.claims import CHANGE, CONTROL, DRAIN, MIGRATE, READ, STOP
 from kvmha.store.files import OWN_CLAIMS, TASK_LOCKS, TASKS
 from kvmha.tools.pacemaker import cib
 from tests.places import relocate

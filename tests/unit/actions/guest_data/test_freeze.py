@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha.actions.guest_data.freeze import FrozenGuest
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from tests.fakes import FakeHost
 
 WEB1 = GuestIdentity(name="web1", uuid="5a1c")

@@ -6,7 +6,7 @@ from kvmha.actions.command_frame.guest_watch import gather_snapshot, obstacle
 from kvmha.actions.guest_data.guest_view import ViewInterruptedError
 from kvmha.actions.guest_data.stopped_disks import StartWatch
 from kvmha.cluster.state import cluster_source
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped
 from tests.fakes import FakeHost

@@ -7,9 +7,9 @@ import pytest
 from kvmha.actions.pools.disk_users import find_users
 from kvmha.cluster.state import steady_clock
 from kvmha.errors import UserError
-from kvmha.policy import pool_users
-from kvmha.policy.pool_users import DELETE, KEPT, NOT_KNOWN, UNUSED, USED, USED_AGAIN
-from kvmha.policy.pools import DELETING, KEPT_S, READY, PoolDisk
+from kvmha.policy.disks import pool_users
+from kvmha.policy.disks.pool_users import DELETE, KEPT, NOT_KNOWN, UNUSED, USED, USED_AGAIN
+from kvmha.policy.disks.pools import DELETING, KEPT_S, READY, PoolDisk
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import guest_definitions, pool_disks
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition

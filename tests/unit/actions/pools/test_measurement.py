@@ -17,8 +17,8 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.metrics.protection_collector import add_pools
 from kvmha.features.metrics.samples import Samples, render
 from kvmha.host import CommandError, CommandTimeout, Completed
-from kvmha.policy.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.pools import READY, PoolDisk, PoolUse
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.disks.pools import READY, PoolDisk, PoolUse
 from kvmha.policy.protection import ProtectionStatus
 from kvmha.store.files import POOL_HISTORY, POOL_SAMPLES
 from kvmha.tools.ceph import cluster as ceph

@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.actions.pools import rbd_storage
 from kvmha.host import CommandError
-from kvmha.policy.pools import PoolDisk
+from kvmha.policy.disks.pools import PoolDisk
 from tests.fakes import FakeHost
 
 DISK = PoolDisk(

@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.errors import UserError
 from kvmha.host import CommandTimeout
-from kvmha.policy import pools
+from kvmha.policy.disks import pools
 from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties, pool_disks

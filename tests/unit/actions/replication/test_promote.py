@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from kvmha.host import CommandTimeout
-from kvmha.policy import peer_data
+from kvmha.policy.drbd import peer_data
 from kvmha.resources.drbd import local_replica, peer_data_store
 from kvmha.store.files import LAST_EQUAL
 from kvmha.tools.pacemaker import crm_mon, promotion_constraints

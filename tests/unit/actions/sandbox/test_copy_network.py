@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.actions.sandbox.copy_network import choose_addresses
-from kvmha.policy.network_links import Address
+from kvmha.policy.networks.network_links import Address
 
 OF_NODE = [
     Address(index=1, address=address, prefix=prefix)

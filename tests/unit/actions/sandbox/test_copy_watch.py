@@ -9,8 +9,8 @@ import pytest
 
 from kvmha.actions.sandbox.copy_watch import CLUSTER_INTERVAL_S, ProofInterruptedError, ProofWatch
 from kvmha.cluster.state import cluster_source
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
-from kvmha.policy.guest import PROOF_UUID, GuestIdentity
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.policy.guests.guest import PROOF_UUID, GuestIdentity
 from kvmha.store.files import MEMORY_CLAIMS
 from kvmha.tools.qemu import qemu_process
 from tests.fakes import FakeHost

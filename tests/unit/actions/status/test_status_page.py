@@ -11,7 +11,7 @@ from kvmha.actions.status.status_page import PageContent
 from kvmha.cli.main import main
 from kvmha.host import CommandMissing
 from kvmha.policy import protection
-from kvmha.policy.recovery_objectives import MeasuredRecovery
+from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery
 from kvmha.tools.pacemaker import cib
 from tests.fakes import FakeHost
 from tests.unit.cluster.downtime.test_drill_store import outcome

@@ -6,8 +6,8 @@ import pytest
 
 from kvmha.actions.status import status_page
 from kvmha.actions.status.status_page import PageContent
-from kvmha.policy.cluster_snapshot import Resource
-from kvmha.policy.recovery_objectives import MeasuredRecovery
+from kvmha.policy.cluster.cluster_snapshot import Resource
+from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery
 from tests import browser
 from tests.unit.actions.status.test_status_page import OUTAGE, content
 from tests.unit.cluster.downtime.test_drill_store import outcome

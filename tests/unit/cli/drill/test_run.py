@@ -14,7 +14,7 @@ from kvmha.features.drill import catalogue, gated_run, preparation
 from kvmha.features.drill.cluster_watch import ClusterNames
 from kvmha.features.drill.context import DrillInputs
 from kvmha.features.drill.preparation import Prepared
-from kvmha.policy.drill_gates import Gate
+from kvmha.policy.drills.drill_gates import Gate
 from tests.fakes import FakeHost
 from tests.unit.cluster.downtime.test_drill_store import outcome
 

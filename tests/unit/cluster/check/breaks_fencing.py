@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.node_facts import SystemdUnit, Watchdog
+from kvmha.policy.hosts.node_facts import SystemdUnit, Watchdog
 from tests.unit.cluster.check.breaks_ring import cib, conf, fields
 from tests.unit.cluster.check.examples import UNITS, Change
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.node_facts import LinkAddress
+from kvmha.policy.hosts.node_facts import LinkAddress
 from tests.unit.cluster.check.examples import Change
 
 TOKEN = "    token: 3000\n"

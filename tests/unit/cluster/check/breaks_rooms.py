@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.node_facts import RoundTrip
+from kvmha.policy.hosts.node_facts import RoundTrip
 from tests.unit.cluster.check.examples import Change
 
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from kvmha.policy.cut_networks import CutNetworks
-from kvmha.policy.disk_places import OWN, SHARED
-from kvmha.policy.guest_claims import ADDRESS, ON_NODE, READS, SHARES, WRITES, Claim
-from kvmha.policy.node_facts import REFUSED, STORAGE_SERVER, GuestDefinition, SecretFile, Server, SystemdUnit
-from kvmha.policy.processors import Cpu
+from kvmha.policy.disks.disk_places import OWN, SHARED
+from kvmha.policy.guests.guest_claims import ADDRESS, ON_NODE, READS, SHARES, WRITES, Claim
+from kvmha.policy.hosts.node_facts import REFUSED, STORAGE_SERVER, GuestDefinition, SecretFile, Server, SystemdUnit
+from kvmha.policy.hosts.processors import Cpu
+from kvmha.policy.networks.cut_networks import CutNetworks
 from tests.unit.cluster.check.breaks_fencing import location, prop
 from tests.unit.cluster.check.breaks_ring import cib, fields
 from tests.unit.cluster.check.examples import PROCESSOR, UNITS, Change

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts import LIVE, facts_from_files
 from kvmha.cluster.facts.from_files import ring_facts
-from kvmha.policy.node_facts import GuestDefinition, LinkAddress, NodeFacts, SystemdUnit, Watchdog
-from kvmha.policy.processors import Cpu, NodeProcessor
+from kvmha.policy.hosts.node_facts import GuestDefinition, LinkAddress, NodeFacts, SystemdUnit, Watchdog
+from kvmha.policy.hosts.processors import Cpu, NodeProcessor
 from kvmha.record import Record
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.fencing import sbd

@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.cluster import check
 from kvmha.cluster.check import backups
-from kvmha.policy.node_facts import NodeFacts, SecretFile, parse_node_facts
+from kvmha.policy.hosts.node_facts import NodeFacts, SecretFile, parse_node_facts
 from kvmha.record import plain
 from tests.unit.cluster.check import examples
 

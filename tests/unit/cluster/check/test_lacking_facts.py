@@ -9,7 +9,7 @@ import pytest
 from kvmha.cluster import check
 from kvmha.cluster.facts import LIVE, facts_from_files
 from kvmha.cluster.state.node_query import read_facts_file
-from kvmha.policy.node_facts import NodeFacts, parse_node_facts
+from kvmha.policy.hosts.node_facts import NodeFacts, parse_node_facts
 from kvmha.record import plain
 from tests.fakes import FakeHost
 from tests.unit.cluster.check import examples

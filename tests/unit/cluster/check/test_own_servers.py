@@ -12,7 +12,7 @@ from kvmha.cluster.description import cluster_yaml
 from kvmha.cluster.facts import facts_from_description
 from kvmha.cluster.state.servers import SERVER_OF_MOUNT, gather_servers
 from kvmha.host import CommandTimeout
-from kvmha.policy.node_facts import SERVICE, Server, parse_node_facts
+from kvmha.policy.hosts.node_facts import SERVICE, Server, parse_node_facts
 from kvmha.record import plain
 from tests.fakes import FakeHost
 from tests.unit.cluster.check import examples

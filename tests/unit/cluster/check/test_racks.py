@@ -16,9 +16,10 @@ from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.fence_times import options_digest
 from kvmha.cluster.state.cluster import build_snapshot
 from kvmha.features.power import missing_nodes
-from kvmha.policy import failover, fencing_proof, level_tests, power_agents, survivor
-from kvmha.policy.cluster_snapshot import GUEST, Resource
-from kvmha.policy.failover import FailureEvent
+from kvmha.policy.cluster.cluster_snapshot import GUEST, Resource
+from kvmha.policy.fencing import fencing_proof, level_tests, power_agents, survivor
+from kvmha.policy.recovery import failover
+from kvmha.policy.recovery.failover import FailureEvent
 from kvmha.store.attributes import FENCE_TRIALS, LEVEL_TESTS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, fence_delay

@@ -10,7 +10,7 @@ import pytest
 from kvmha.cluster import check
 from kvmha.cluster.facts import LIVE, facts_from_files
 from kvmha.errors import UserError
-from kvmha.policy.node_facts import NodeFacts
+from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.tools.corosync.corosync_conf import CorosyncConfError
 from tests.unit.cluster.check import examples
 

@@ -8,7 +8,7 @@ from kvmha.cluster import check
 from kvmha.cluster.check import server_rooms
 from kvmha.cluster.description import cluster_yaml
 from kvmha.cluster.facts import facts_from_description
-from kvmha.policy.node_facts import NodeFacts, parse_node_facts
+from kvmha.policy.hosts.node_facts import NodeFacts, parse_node_facts
 from kvmha.record import plain
 from kvmha.tools.corosync import corosync_cmapctl
 from tests.unit.cluster.check import examples

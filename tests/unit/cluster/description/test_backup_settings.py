@@ -7,7 +7,7 @@ import pytest
 from kvmha.cluster.description import backup_settings, cluster_yaml, stored_description
 from kvmha.cluster.description.cluster_yaml import DescriptionError
 from kvmha.features.apply import apply_plan
-from kvmha.policy.backup_plan import BackupSettings, GuestBackupSettings
+from kvmha.policy.backups.backup_plan import BackupSettings, GuestBackupSettings
 from kvmha.tools.pacemaker import cib
 
 BEFORE = """\

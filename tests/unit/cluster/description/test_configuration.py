@@ -9,7 +9,7 @@ import pytest
 from kvmha.cluster.description import cluster_yaml, configuration, render
 from kvmha.host import Host
 from kvmha.policy import timing
-from kvmha.policy.cluster_snapshot import Node
+from kvmha.policy.cluster.cluster_snapshot import Node
 from kvmha.policy.placement import node_attributes
 from kvmha.resources.drbd import DRBD
 from kvmha.resources.floating_ip import FloatingIP

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.cluster.description import cluster_yaml, host_network, render
-from kvmha.policy.pools import DELETING, MAKING, READY, PoolDisk
+from kvmha.policy.disks.pools import DELETING, MAKING, READY, PoolDisk
 
 YAML = """\
 cluster: demo

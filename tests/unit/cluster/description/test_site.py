@@ -9,7 +9,7 @@ import pytest
 from kvmha.cluster.description import cluster_yaml, site_yaml, stored_description
 from kvmha.cluster.state.cluster_source import list_secret_files
 from kvmha.errors import UserError
-from kvmha.policy.site import Replica, SiteState
+from kvmha.policy.sites.site import Replica, SiteState
 from kvmha.store.files import SITE_YAML
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import site_records

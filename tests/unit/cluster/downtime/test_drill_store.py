@@ -11,7 +11,7 @@ from kvmha.errors import UserError
 from kvmha.features.drill import orphaned, revert
 from kvmha.host import SIGTERM
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.failover_timeline import Moment
+from kvmha.policy.recovery.failover_timeline import Moment
 from kvmha.store.files import DRILL_RECORDS
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
 from tests import replies

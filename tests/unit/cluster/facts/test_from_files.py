@@ -8,8 +8,8 @@ import pytest
 
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.facts.records import definition_path
-from kvmha.policy import start_files
-from kvmha.policy.node_facts import GuestDefinition, NodeFacts
+from kvmha.policy.guests import start_files
+from kvmha.policy.hosts.node_facts import GuestDefinition, NodeFacts
 from kvmha.store.attributes import START_FILES
 
 PATH = "/etc/kvmha/guests/web1.xml"

@@ -22,9 +22,9 @@ from kvmha.features.incidents.store import IncidentMoment
 from kvmha.features.site import rehearsal_page
 from kvmha.features.site.rehearsal_run import RehearsedGuest
 from kvmha.features.update import report_page as update_page
-from kvmha.policy.action_times import PlanMoment
-from kvmha.policy.backup_records import ANSWERS, ProofRecord
-from kvmha.policy.package_updates import PackageUpdate
+from kvmha.policy.backups.backup_records import ANSWERS, ProofRecord
+from kvmha.policy.cluster.action_times import PlanMoment
+from kvmha.policy.maintenance.package_updates import PackageUpdate
 from kvmha.policy.protection import BAD, ProtectionPoint
 from kvmha.policy.timing import exact_time
 from tests.fakes import FakeHost

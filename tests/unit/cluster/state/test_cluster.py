@@ -12,8 +12,9 @@ from kvmha.cluster.state import durations
 from kvmha.cluster.state.cluster import FactsCache, build_snapshot
 from kvmha.cluster.state.constraints import ConstraintReader, expression_holds
 from kvmha.cluster.state.dependencies import Dependencies
-from kvmha.policy import fencing_proof, placement
-from kvmha.policy.cluster_snapshot import INFINITY, MEMBER, REMOTE, ClusterSnapshot, add_scores, parse_score
+from kvmha.policy import placement
+from kvmha.policy.cluster.cluster_snapshot import INFINITY, MEMBER, REMOTE, ClusterSnapshot, add_scores, parse_score
+from kvmha.policy.fencing import fencing_proof
 from kvmha.store.attributes import FENCE_TRIALS
 from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib.node_status import OperationResult

@@ -10,7 +10,7 @@ from kvmha.cluster.state.cluster_source import read_applied_description, read_no
 from kvmha.cluster.whatif.simulation import Simulation
 from kvmha.errors import UserError
 from kvmha.host import CommandMissing, CommandTimeout
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.store.files import CLUSTER_YAML
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import parse_tree

@@ -7,8 +7,8 @@ import pytest
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state import fence_trials
 from kvmha.host import CommandMissing, CommandTimeout, Host
-from kvmha.policy import fencing_proof
-from kvmha.policy.fencing_proof import ANSWERS, FAILED, OFF, ON, FencePath
+from kvmha.policy.fencing import fencing_proof
+from kvmha.policy.fencing.fencing_proof import ANSWERS, FAILED, OFF, ON, FencePath
 from kvmha.tools.fencing import fence_agent
 from tests.fakes import FakeHost
 

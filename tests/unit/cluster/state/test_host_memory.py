@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cluster.state.host_memory import gather_guest_memory, gather_huge_pages
-from kvmha.policy.host_facts import GuestMemory, HugePagePool
+from kvmha.policy.hosts.host_facts import GuestMemory, HugePagePool
 from kvmha.tools.linux import process_memory
 from tests.fakes import FakeHost
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cluster.state.host_network import gather_bonds, gather_paths
-from kvmha.policy.host_facts import Bond, PeerPath
+from kvmha.policy.hosts.host_facts import Bond, PeerPath
 from kvmha.tools.network import bonding, network_path
 from tests.fake_psutil import use_fake_psutil
 from tests.fakes import FakeHost

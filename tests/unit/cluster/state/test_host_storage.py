@@ -6,8 +6,8 @@ import pytest
 
 from kvmha.cluster.state.host_storage import gather_guest_disks, read_definitions
 from kvmha.host import CommandMissing
-from kvmha.policy.host_facts import HostFacts
-from kvmha.policy.node_facts import NodeFacts, parse_node_facts
+from kvmha.policy.hosts.host_facts import HostFacts
+from kvmha.policy.hosts.node_facts import NodeFacts, parse_node_facts
 from kvmha.record import plain
 from kvmha.tools.block import multipathd
 from kvmha.tools.linux import mountinfo

@@ -10,7 +10,7 @@ import pytest
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state import cluster, missing_files, node_facts, secret_files
 from kvmha.host import CommandMissing, CommandTimeout
-from kvmha.policy.node_facts import NodeFacts, Watchdog, parse_node_facts
+from kvmha.policy.hosts.node_facts import NodeFacts, Watchdog, parse_node_facts
 from kvmha.record import plain
 from kvmha.store.decoding import WrongJson
 from kvmha.tools.corosync import corosync_cmapctl, corosync_conf, corosync_quorumtool

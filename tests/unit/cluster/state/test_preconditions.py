@@ -11,9 +11,9 @@ from kvmha.cluster.state import preconditions
 from kvmha.cluster.state.preconditions import Preconditions
 from kvmha.errors import UserError
 from kvmha.host import CommandTimeout, Host
-from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
+from kvmha.policy.backups.backup_plan import BackupSettings, ClusterBackups
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Resource
 from kvmha.store.files import DRILL_CONF
 from tests.fakes import FakeHost
 

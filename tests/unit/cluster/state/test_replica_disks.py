@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from kvmha.cluster.state.replica_disks import gather_replica_disks
-from kvmha.policy.host_facts import ReplicaDisk
+from kvmha.policy.hosts.host_facts import ReplicaDisk
 from kvmha.tools.block import dmsetup, lvm, thin_pools
 from tests.fakes import FakeHost
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.cluster.state import steady_clock
-from kvmha.policy.units import DAY_S
+from kvmha.policy.values.units import DAY_S
 from kvmha.store.files import CLOCK_JUMPS, CLOCK_NOTED
 from tests.fakes import FakeHost
 

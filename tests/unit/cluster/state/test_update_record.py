@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.cluster.state import update_record
-from kvmha.policy import update_run
-from kvmha.policy.update_run import NodeUpdate, UpdateRun
+from kvmha.policy.maintenance import update_run
+from kvmha.policy.maintenance.update_run import NodeUpdate, UpdateRun
 from kvmha.tools.pacemaker import cib
 
 EMPTY = "<cib><configuration><crm_config/></configuration></cib>"

@@ -9,7 +9,7 @@ import pytest
 
 from kvmha.cluster.state.write_latency import measure_write_latency
 from kvmha.host import CommandError, CommandMissing, CommandTimeout
-from kvmha.policy.host_facts import GuestDisk, WriteLatency
+from kvmha.policy.hosts.host_facts import GuestDisk, WriteLatency
 from kvmha.tools.block import fio
 from kvmha.tools.linux import mountinfo
 from tests.fakes import FakeHost

@@ -7,8 +7,8 @@ import pytest
 from kvmha.cluster.whatif import events
 from kvmha.errors import UserError
 from kvmha.policy import quorum, timing
-from kvmha.policy.cluster_snapshot import GUEST, REMOTE, ClusterSnapshot, Node, Resource
-from kvmha.policy.failover import FailureEvent
+from kvmha.policy.cluster.cluster_snapshot import GUEST, REMOTE, ClusterSnapshot, Node, Resource
+from kvmha.policy.recovery.failover import FailureEvent
 
 CLUSTER = ClusterSnapshot(
     nodes=(Node(name="n1"), Node(name="n2"), Node(name="n3", is_online=False), Node(name="r1", kind=REMOTE)),

@@ -11,7 +11,7 @@ from kvmha.errors import UserError
 from kvmha.features.apply import host_preparation, host_requirements, host_survey, new_thin_pools
 from kvmha.features.apply.host_survey import HostSurvey
 from kvmha.features.apply.new_thin_pools import NewPool, PoolFinding
-from kvmha.policy.thin_layout import ThinLayout
+from kvmha.policy.disks.thin_layout import ThinLayout
 from tests.fakes import FakeHost
 from tests.unit.features.apply.test_host_checks import POOL, describe
 

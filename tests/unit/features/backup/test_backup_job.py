@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 from kvmha.features.backup import backup_job
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.libvirt import BACKUP, LibvirtUnreachable
 from kvmha.tools.libvirt.backup import socket_path
 from kvmha.tools.qemu.qemu_process import STATUS_FOLDER

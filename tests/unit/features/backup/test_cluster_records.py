@@ -13,10 +13,10 @@ from kvmha.errors import UserError
 from kvmha.features.backup import backup_job, maintenance, schedule
 from kvmha.features.backup.schedule import BackupOutcome, InterruptedBackup, RunOrder
 from kvmha.host import CommandError
-from kvmha.policy.backup_records import ANSWERS, BackupRecord, ProofRecord
-from kvmha.policy.backup_upkeep import PRUNE_S
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node
-from kvmha.policy.units import DAY_S
+from kvmha.policy.backups.backup_records import ANSWERS, BackupRecord, ProofRecord
+from kvmha.policy.backups.backup_upkeep import PRUNE_S
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.policy.values.units import DAY_S
 from kvmha.store.files import BACKUP_LOCK
 from kvmha.tools.libvirt import LibvirtUnreachable
 from tests.unit.fixed_cib import (

@@ -11,9 +11,9 @@ from kvmha.cli.main import main
 from kvmha.cluster.state import cluster_source
 from kvmha.features.backup import schedule
 from kvmha.features.backup.schedule import BackupOutcome
-from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.backups.backup_plan import BackupSettings, ClusterBackups
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from tests.fakes import FakeHost
 
 DONE = BackupRecord(at=1000.0, id="ab12", node="n1", seconds=30.0, is_frozen=True)

@@ -9,9 +9,9 @@ from kvmha.actions.sandbox.copy_watch import ProofInterruptedError
 from kvmha.cluster.state import cluster_source
 from kvmha.features.backup import proof, proof_schedule
 from kvmha.host import CommandError
-from kvmha.policy import backup_plan
-from kvmha.policy.backup_records import BOOTED, FAILED, ProofRecord
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.backups.backup_records import BOOTED, FAILED, ProofRecord
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from tests.unit.features.backup.test_cluster_records import DONE, Cluster
 
 

@@ -6,9 +6,9 @@ import pytest
 
 from kvmha.cluster.state import steady_clock
 from kvmha.features.backup.removal import choose_old
-from kvmha.policy.backup_plan import BackupSettings
-from kvmha.policy.stored_backups import Backup
-from kvmha.policy.units import DAY_S
+from kvmha.policy.backups.backup_plan import BackupSettings
+from kvmha.policy.backups.stored_backups import Backup
+from kvmha.policy.values.units import DAY_S
 from tests.fakes import FakeHost
 
 NOON = 1_800_014_400.0

@@ -12,12 +12,12 @@ import pytest
 from kvmha.actions.admission import safety
 from kvmha.actions.backup_store import stored_disks as restore_module
 from kvmha.actions.backup_store.catalog import find_backups
-from kvmha.cli import backup_choice
+from kvmha.cli.backups import backup_choice
 from kvmha.cli.main import main
 from kvmha.cluster.state import cluster_source
 from kvmha.features.restore import restore_folder
 from kvmha.host import CommandError
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.store.files import CLUSTER_LOCKS, OWN_CLAIMS, TASK_LOCKS, TASKS
 from kvmha.tools import libvirt, restic
 from kvmha.tools.pacemaker import cib

@@ -8,9 +8,9 @@ from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.cluster.state import cluster_source
 from kvmha.features.backup import schedule
 from kvmha.features.backup.schedule import RunOrder
-from kvmha.policy.backup_records import BackupRecord
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
-from kvmha.policy.holds import MOVE, Hold
+from kvmha.policy.backups.backup_records import BackupRecord
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.cluster.holds import MOVE, Hold
 from tests.unit.features.backup.test_cluster_records import Cluster
 
 

@@ -19,7 +19,7 @@ from kvmha.actions.backup_store.stored_pieces import read_files
 from kvmha.features.backup import removal
 from kvmha.features.backup.maintenance import copy_backups
 from kvmha.host import CommandError
-from kvmha.policy.backup_plan import BackupSettings
+from kvmha.policy.backups.backup_plan import BackupSettings
 from kvmha.tools.restic import RepositoryLockedError, RepositoryMissingError, ResticError
 from tests.backup_workplace import MIB, PIECE, leftovers
 

@@ -13,8 +13,8 @@ from kvmha.features.drill.cluster_watch import ClusterNames, ClusterWatch
 from kvmha.host import CommandTimeout, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.observer_streams import ObserverStreams
-from kvmha.policy.guest import PROOF_UUID
-from kvmha.policy.replica import dual_primary_mark
+from kvmha.policy.drbd.replica import dual_primary_mark
+from kvmha.policy.guests.guest import PROOF_UUID
 from kvmha.tools import drbd
 from kvmha.tools.network import ip_address
 from kvmha.tools.pacemaker import crm_mon

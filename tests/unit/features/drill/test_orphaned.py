@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha import system_log
 from kvmha.cli.main import main
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import ERROR, DrillOrder
 from kvmha.errors import UserError
 from kvmha.features.drill import orphaned, revert
+from kvmha.host import system_log
 from kvmha.nodes.access import NodeAccess
 from kvmha.store.files import DRILL_UNDER_WAY
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon

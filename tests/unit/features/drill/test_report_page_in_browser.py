@@ -6,8 +6,8 @@ import pytest
 
 from kvmha.cluster.downtime.drill_records import BROKEN, Recovery, WriteResult
 from kvmha.features.drill import report_page
-from kvmha.policy import failover_timeline as timeline
-from kvmha.policy.failover_timeline import Moment
+from kvmha.policy.recovery import failover_timeline as timeline
+from kvmha.policy.recovery.failover_timeline import Moment
 from tests import browser
 from tests.unit.features.drill.test_reports import run
 

@@ -14,8 +14,8 @@ from kvmha.cluster.downtime.drill_records import ABORTED, BROKEN, LATE, PASSED, 
 from kvmha.cluster.html import charts
 from kvmha.errors import UserError
 from kvmha.features.drill import drill_statistics, evaluation, report_page
-from kvmha.policy import failover_timeline as timeline
-from kvmha.policy.failover_timeline import Moment, Observations
+from kvmha.policy.recovery import failover_timeline as timeline
+from kvmha.policy.recovery.failover_timeline import Moment, Observations
 from kvmha.tools.network import service_clients as clients
 from kvmha.tools.systemd import cluster_log
 from kvmha.tools.systemd.cluster_log import ClusterEvent

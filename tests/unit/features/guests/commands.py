@@ -8,7 +8,7 @@ from kvmha.actions.guest_config import guest_store
 from kvmha.actions.images import examination, formats
 from kvmha.cli.main import main
 from kvmha.features.guests import remove
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.storage.copier import Piece
 from kvmha.store.files import TASKS
 from kvmha.tools.guest_images import boot_sectors

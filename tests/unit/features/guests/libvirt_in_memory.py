@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 import pytest
 
 from kvmha.cluster.state import node_processors
-from kvmha.policy.guest import GuestState
+from kvmha.policy.guests.guest import GuestState
 from kvmha.tools import libvirt
 from kvmha.tools.libvirt import (
     Domain,

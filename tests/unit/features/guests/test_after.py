@@ -8,9 +8,9 @@ from kvmha.actions.backup_store import stored_fields
 from kvmha.actions.status import guest_waits
 from kvmha.cluster.description import cluster_yaml, description_text, render
 from kvmha.errors import UserError
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Resource
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Resource
+from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.policy.protection import GuestProtection, ProtectionStatus
-from kvmha.policy.run_state import LibvirtAnswers
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import difference, guest_order, guest_part
 from tests.fakes import FakeHost

@@ -10,7 +10,7 @@ from kvmha.actions.guest_config import renamed_definition
 from kvmha.cluster.description import cluster_yaml, render, stored_description
 from kvmha.features.backup import renamed_guest
 from kvmha.firmware.paths import NVRAM, NVRAM_FOLDER, parse_paths
-from kvmha.policy.pools import DELETING, READY, PoolDisk
+from kvmha.policy.disks.pools import DELETING, READY, PoolDisk
 from kvmha.tools.domain.editor import respell
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import kept_stopped, pool_disks, resource_name

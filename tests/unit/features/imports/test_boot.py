@@ -8,10 +8,10 @@ import shutil
 
 import pytest
 
-from kvmha.policy import boot_choice
-from kvmha.policy.boot_choice import CAN, CANNOT, MAY, SHOULD, Chance, DiskContent, EfiLoader
-from kvmha.policy.foreign_machine import SourceError
-from kvmha.policy.vmware_devices import AS_IS, choose_devices
+from kvmha.policy.imports import boot_choice
+from kvmha.policy.imports.boot_choice import CAN, CANNOT, MAY, SHOULD, Chance, DiskContent, EfiLoader
+from kvmha.policy.imports.foreign_machine import SourceError
+from kvmha.policy.imports.vmware_devices import AS_IS, choose_devices
 from kvmha.tools.domain import slot_numbers
 from kvmha.tools.guest_images import boot_sectors, virt_v2v
 from kvmha.tools.qemu import uefi_variables

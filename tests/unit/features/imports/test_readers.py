@@ -10,8 +10,8 @@ from xml.etree import ElementTree
 import pytest
 
 from kvmha.features.imports.node_fit import with_identity
-from kvmha.policy.foreign_machine import SourceError, connect_cards
-from kvmha.policy.vmware_devices import AS_IS, EMULATED, VIRTIO, choose_devices
+from kvmha.policy.imports.foreign_machine import SourceError, connect_cards
+from kvmha.policy.imports.vmware_devices import AS_IS, EMULATED, VIRTIO, choose_devices
 from kvmha.tools.domain import foreign_definition, imported_definition, proof_definition, slot_numbers
 from kvmha.tools.proxmox import firmware_volumes, guest_conf
 from kvmha.tools.vmware import ovf, vmdk, vmx

@@ -8,7 +8,7 @@ import struct
 import pytest
 
 from kvmha.features.imports import source_disks, source_files, sources
-from kvmha.policy.foreign_machine import SourceError
+from kvmha.policy.imports.foreign_machine import SourceError
 from kvmha.tools import ssh
 from kvmha.tools.qemu import qemu_img
 from tests.fakes import FakeHost

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.features.incidents import analysis
 from kvmha.features.incidents.analysis import Evidence
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node, Resource
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node, Resource
 from kvmha.tools.systemd import cluster_log
 from kvmha.tools.systemd.cluster_log import ClusterEvent
 

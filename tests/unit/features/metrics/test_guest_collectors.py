@@ -13,8 +13,9 @@ from kvmha.features.metrics import guest_collectors
 from kvmha.features.metrics.guest_collectors import HistoryCollector, LibvirtCollector
 from kvmha.features.metrics.samples import Samples
 from kvmha.host import CommandError, Host
-from kvmha.policy.guest import GuestIdentity
-from kvmha.resources.virtual_domain import migration_totals, started_domains
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.resources.virtual_domain import started_domains
+from kvmha.resources.virtual_domain.migration import migration_totals
 from kvmha.resources.virtual_domain.started_domains import StartedDomain
 from kvmha.store.files import OUTAGES
 from kvmha.tools.libvirt import LibvirtError

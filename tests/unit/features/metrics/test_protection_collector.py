@@ -17,13 +17,13 @@ from kvmha.features.metrics.protection_collector import (
     add_status,
 )
 from kvmha.features.metrics.samples import Samples
-from kvmha.policy.backup_plan import BackupSettings, ClusterBackups
-from kvmha.policy.backup_records import BackupRecord, ProofRecord
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
-from kvmha.policy.fencing_proof import ON, FencePath, FenceTrial
+from kvmha.policy.backups.backup_plan import BackupSettings, ClusterBackups
+from kvmha.policy.backups.backup_records import BackupRecord, ProofRecord
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.fencing.fencing_proof import ON, FencePath, FenceTrial
 from kvmha.policy.protection import judge_protection
-from kvmha.policy.recovery_objectives import MeasuredRecovery
-from kvmha.policy.units import DAY_S
+from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery
+from kvmha.policy.values.units import DAY_S
 from tests.fakes import FakeHost
 
 NOW = 100 * DAY_S

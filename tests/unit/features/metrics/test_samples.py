@@ -7,7 +7,7 @@ from prometheus_client import generate_latest
 
 from kvmha.features.metrics import samples as samples_module
 from kvmha.features.metrics.samples import Samples, TextRenderer, render
-from kvmha.policy.histogram import make_histogram
+from kvmha.policy.values.histogram import make_histogram
 
 
 def test_gauges_counters_and_histograms_are_written():

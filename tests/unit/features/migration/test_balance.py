@@ -9,8 +9,8 @@ import pytest
 from kvmha.cluster.state import update_record
 from kvmha.features.migration import balance
 from kvmha.features.migration.supervision import Reporter
-from kvmha.policy import update_run
-from kvmha.policy.balance import NodeLoad, RunningGuest, Situation
+from kvmha.policy.maintenance import update_run
+from kvmha.policy.migration.balance import NodeLoad, RunningGuest, Situation
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, NodeStatus
 from tests.fakes import FakeHost

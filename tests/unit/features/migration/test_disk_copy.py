@@ -10,8 +10,8 @@ from kvmha.errors import UserError
 from kvmha.features.migration import disk_copy, disks
 from kvmha.features.migration.disk_copy import DiskCopy, DiskCopyError
 from kvmha.host import CommandFailed, CommandTimeout, Completed
-from kvmha.policy.disk_copy_plan import DiskCopyPlan, DiskFile
-from kvmha.resources.virtual_domain import disk_copy_state
+from kvmha.policy.migration.disk_copy_plan import DiskCopyPlan, DiskFile
+from kvmha.resources.virtual_domain.migration import disk_copy_state
 from kvmha.tools import ssh
 from kvmha.tools.libvirt import Folder, LibvirtUnreachable
 from kvmha.tools.linux import stat

@@ -7,7 +7,7 @@ import signal
 
 import pytest
 
-from kvmha.cli.migration_progress import TerminalReporter
+from kvmha.cli.maintenance.migration_progress import TerminalReporter
 from kvmha.features.migration.pacemaker_move import MOVED, STAYED
 from kvmha.features.migration.supervision import run_move
 from tests.unit.features.migration.observations import MOVES, Answers

@@ -8,15 +8,10 @@ import pytest
 
 from kvmha.features.migration import disks, drain, prediction
 from kvmha.features.migration.preflight import record_preflight
-from kvmha.policy import (
-    decisions,
-    disk_copy_plan,
-    drain_plan,
-    migration_convergence,
-    migration_prediction,
-    migration_preflight,
-)
-from kvmha.policy.migration_devices import GuestDevice
+from kvmha.policy import migration_convergence, migration_prediction, migration_preflight
+from kvmha.policy.journal import decisions
+from kvmha.policy.migration import disk_copy_plan, drain_plan
+from kvmha.policy.migration.migration_devices import GuestDevice
 from kvmha.store import decision_journal
 from tests.fakes import FakeHost
 

@@ -7,8 +7,8 @@ import pytest
 from kvmha.features.migration import path_check
 from kvmha.host import CommandMissing
 from kvmha.ocf.spec import parse_params
-from kvmha.policy.migration_devices import FORBIDS
-from kvmha.policy.migration_path import judge_path
+from kvmha.policy.migration.migration_devices import FORBIDS
+from kvmha.policy.migration.migration_path import judge_path
 from kvmha.resources.virtual_domain.params import PARAMS
 from kvmha.tools import openssl, ssh
 from kvmha.tools.libvirt import LibvirtUnreachable

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha.features.migration import prediction
-from kvmha.policy.migration_path import MigrationPath
+from kvmha.policy.migration.migration_path import MigrationPath
 from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S
 from kvmha.tools.libvirt import LibvirtSilent
 from tests.fakes import FakeHost

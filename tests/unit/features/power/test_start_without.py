@@ -11,9 +11,9 @@ from kvmha.errors import UserError
 from kvmha.features.power import boot_wait, lone_replicas, shutdown
 from kvmha.features.power.cold_start import ColdStart
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.cluster_snapshot import REPLICA, ClusterSnapshot, Node, ReplicaScore, Resource
-from kvmha.policy.cold_start import WAIT_S
-from kvmha.policy.data_loss import DataLoss
+from kvmha.policy.cluster.cluster_snapshot import REPLICA, ClusterSnapshot, Node, ReplicaScore, Resource
+from kvmha.policy.drbd.data_loss import DataLoss
+from kvmha.policy.maintenance.cold_start import WAIT_S
 from kvmha.store.files import COLD_START, SHUTDOWN_REQUEST, VERSION_RAISED
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool

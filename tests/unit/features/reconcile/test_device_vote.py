@@ -7,9 +7,10 @@ import pytest
 from kvmha import LACKS_DATA_MARK
 from kvmha.features.apply import corosync_items
 from kvmha.features.reconcile import device_vote
-from kvmha.policy import failover, quorum
-from kvmha.policy.failover import FailureEvent
+from kvmha.policy import quorum
 from kvmha.policy.protection.node_points import judge_split
+from kvmha.policy.recovery import failover
+from kvmha.policy.recovery.failover import FailureEvent
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from tests.fakes import FakeHost
 from tests.unit.policy.test_survivor import node, pair, replicas

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.features.reconcile.leaving_node import is_needed
-from kvmha.policy.replica import Peer, PeerVolume, Replica
+from kvmha.policy.drbd.replica import Peer, PeerVolume, Replica
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 from kvmha import alert
 from kvmha.features.reconcile import resync_order, stalled_resyncs
 from kvmha.host import CommandError
-from kvmha.policy.resync_progress import RECONNECT_S, STALL_S
+from kvmha.policy.drbd.resync_progress import RECONNECT_S, STALL_S
 from kvmha.remedy import remedies_of
 from kvmha.tools import drbd
 from kvmha.tools.drbd import resyncs

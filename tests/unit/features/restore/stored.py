@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from kvmha.actions.backup_store.stored_guest import parse_stored_guest
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.stored_backups import Backup
 
 UUID = "6a1f5c1e-0000-4000-8000-000000000001"
 

@@ -13,12 +13,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.cli import backup_files
+from kvmha.cli.backups import backup_files
 from kvmha.cli.main import main
 from kvmha.errors import UserError
 from kvmha.features.restore import single_files
 from kvmha.features.restore.single_files import extract, parse_path
-from kvmha.policy.stored_backups import Backup
+from kvmha.policy.backups.stored_backups import Backup
 from tests.fakes import FakeHost
 
 

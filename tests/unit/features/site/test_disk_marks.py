@@ -10,10 +10,10 @@ import pytest
 
 from kvmha.features.site import disk_writes
 from kvmha.host import Host
-from kvmha.policy import disk_marks
-from kvmha.policy.disk_marks import CYCLE_S, DOUBT, SAME, UNSEEN, WRITTEN, judge_mark
-from kvmha.policy.disk_pieces import count_pieces
-from kvmha.policy.units import DAY_S
+from kvmha.policy.backups import disk_marks
+from kvmha.policy.backups.disk_marks import CYCLE_S, DOUBT, SAME, UNSEEN, WRITTEN, judge_mark
+from kvmha.policy.backups.disk_pieces import count_pieces
+from kvmha.policy.values.units import DAY_S
 from kvmha.storage.layers import plain_disk
 from kvmha.tools.domain.disks import Disk, Image
 

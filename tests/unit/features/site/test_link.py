@@ -10,10 +10,10 @@ import pytest
 from kvmha.errors import UserError
 from kvmha.features.site import answer, arrival, watch
 from kvmha.features.site.link import COMMAND, Link, refuse_alive
-from kvmha.policy import site_messages as messages
-from kvmha.policy.site import SiteSettings
-from kvmha.policy.site_messages import Reply, Request, format_message, parse_message
-from kvmha.policy.site_switch import Taken, Watch
+from kvmha.policy.sites import site_messages as messages
+from kvmha.policy.sites.site import SiteSettings
+from kvmha.policy.sites.site_messages import Reply, Request, format_message, parse_message
+from kvmha.policy.sites.site_switch import Taken, Watch
 from kvmha.remedy import advise, remedies_of
 from kvmha.store.files import SITE_WATCH, SITE_YAML
 from kvmha.tools import ssh

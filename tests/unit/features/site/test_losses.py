@@ -12,9 +12,9 @@ from lxml import etree
 from kvmha.errors import UserError
 from kvmha.features.site import home_cluster, home_disks, pull, pull_round, watch
 from kvmha.host import CommandTimeout, Host
-from kvmha.policy import site_messages as messages
-from kvmha.policy.site_messages import HomeGuest, Reply
-from kvmha.policy.site_switch import Absence, DiskMark, Watch
+from kvmha.policy.sites import site_messages as messages
+from kvmha.policy.sites.site_messages import HomeGuest, Reply
+from kvmha.policy.sites.site_switch import Absence, DiskMark, Watch
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.restic import Restic
 from tests.fakes import FakeHost

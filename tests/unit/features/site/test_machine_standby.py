@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.errors import UserError
 from kvmha.features.site import machine_standby, pull_maintenance
-from kvmha.policy.site import Replica, ReplicaDisk, SiteSettings, SiteState
+from kvmha.policy.sites.site import Replica, ReplicaDisk, SiteSettings, SiteState
 from tests.fakes import FakeHost
 from tests.unit.features.restore.stored import UUID, domain, stored_guest
 

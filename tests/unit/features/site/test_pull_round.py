@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.features.site.pull_round import PullRound
-from kvmha.policy.site import Replica, SiteState
+from kvmha.policy.sites.site import Replica, SiteState
 
 
 def test_a_guest_whose_pull_has_failed_goes_last(mocker):

@@ -9,9 +9,9 @@ from kvmha.errors import UserError
 from kvmha.features.backup import last_backup, removal
 from kvmha.features.site import home, home_cluster, watch
 from kvmha.host import CommandError
-from kvmha.policy.cluster_snapshot import ClusterSnapshot, Node, Resource
-from kvmha.policy.site import Replica, SiteState
-from kvmha.policy.site_switch import Taken
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node, Resource
+from kvmha.policy.sites.site import Replica, SiteState
+from kvmha.policy.sites.site_switch import Taken
 from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import own_properties, site_records

@@ -7,11 +7,11 @@ import pytest
 from kvmha.features.metrics import site_collector
 from kvmha.features.metrics.samples import Samples
 from kvmha.features.site import watch
-from kvmha.policy import site_messages as messages
-from kvmha.policy import site_status
-from kvmha.policy.site import Replica, SiteSettings, SiteState
-from kvmha.policy.site_messages import Reply
-from kvmha.policy.site_switch import Absence
+from kvmha.policy.sites import site_messages as messages
+from kvmha.policy.sites import site_status
+from kvmha.policy.sites.site import Replica, SiteSettings, SiteState
+from kvmha.policy.sites.site_messages import Reply
+from kvmha.policy.sites.site_switch import Absence
 from kvmha.store.files import SITE_WATCH
 from tests.fakes import FakeHost
 from tests.unit.features.site.test_link import OFF, script

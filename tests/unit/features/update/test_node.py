@@ -12,7 +12,7 @@ from kvmha.features.migration.supervision import Reporter
 from kvmha.features.update import guest_moves, node_boot, node_membership, node_packages
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.update_run import NodeNetwork
+from kvmha.policy.maintenance.update_run import NodeNetwork
 from kvmha.store.files import UPDATE_LOG
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_cfgtool, corosync_quorumtool

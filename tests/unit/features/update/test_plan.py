@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.cli.update_lines import plan_lines
+from kvmha.cli.maintenance.update_lines import plan_lines
 from kvmha.errors import UserError
 from kvmha.features.update import node_packages, plan
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.package_updates import PackageUpdate
+from kvmha.policy.maintenance.package_updates import PackageUpdate
 from kvmha.tools import ssh
 from kvmha.tools.packages import apt
 from kvmha.tools.systemd import systemctl

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from kvmha.features.update.report_page import render_html
-from kvmha.policy import update_run
-from kvmha.policy.package_updates import PackageUpdate
-from kvmha.policy.update_run import NodeUpdate, UpdateRun
+from kvmha.policy.maintenance import update_run
+from kvmha.policy.maintenance.package_updates import PackageUpdate
+from kvmha.policy.maintenance.update_run import NodeUpdate, UpdateRun
 from tests import browser
 
 pytestmark = pytest.mark.covers("kvmha/cluster/html/", "kvmha/features/update/")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.policy import placement, protection
-from kvmha.policy.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
-from kvmha.policy.guest_needs import GuestNeeds
+from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
+from kvmha.policy.guests.guest_needs import GuestNeeds
 from kvmha.policy.placement import node_attributes
 
 NEEDS = {

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.policy import placement
-from kvmha.policy.cluster_snapshot import (
+from kvmha.policy.cluster.cluster_snapshot import (
     GUEST,
     INFINITY,
     ClusterSnapshot,

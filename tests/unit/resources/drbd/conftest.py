@@ -7,7 +7,7 @@ import pytest
 from kvmha.host import CommandFailed, CommandMissing, CommandTimeout, Completed
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy.peer_data import PeerDataAccount
+from kvmha.policy.drbd.peer_data import PeerDataAccount
 from kvmha.resources.drbd import DRBD, peer_data_store
 
 DUMP = """<resource name="r0" conf-file-line="/etc/drbd.d/r0.res:1">

@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.host import Host
 from kvmha.ocf import state_file
-from kvmha.policy.peer_data import PeerDataAccount, PeerKnowledge
+from kvmha.policy.drbd.peer_data import PeerDataAccount, PeerKnowledge
 from kvmha.resources.drbd import lasting_file, peer_data_store, split_brain_mark
 from tests.fakes import HANGS
 

@@ -7,8 +7,8 @@ import pytest
 from kvmha.host import CommandTimeout
 from kvmha.ocf.agent import OcfError
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy.dual_primary_rules import PROMOTION_WAIT_S
-from kvmha.policy.replica import dual_primary_mark
+from kvmha.policy.drbd.dual_primary_rules import PROMOTION_WAIT_S
+from kvmha.policy.drbd.replica import dual_primary_mark
 from kvmha.resources.drbd import dual_primary, held_mark
 from kvmha.resources.drbd.held_role import HeldRole
 from kvmha.tools import drbd

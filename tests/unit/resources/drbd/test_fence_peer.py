@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.host import CommandMissing, CommandTimeout
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy.replica import Peer, PeerVolume, Replica, Volume, dual_primary_mark
+from kvmha.policy.drbd.replica import Peer, PeerVolume, Replica, Volume, dual_primary_mark
 from kvmha.resources.drbd import (
     DRBD,
     dual_primary,

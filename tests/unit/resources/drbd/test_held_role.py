@@ -7,9 +7,10 @@ import pytest
 from kvmha import HELD_ROLE_PREFIX
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.replica import dual_primary_mark
+from kvmha.policy.drbd.replica import dual_primary_mark
 from kvmha.resources.drbd import cluster_nodes, held_mark, held_role
-from kvmha.resources.virtual_domain import drbd_disks, libvirt_hook
+from kvmha.resources.virtual_domain import libvirt_hook
+from kvmha.resources.virtual_domain.disks import drbd_disks
 from kvmha.tools.qemu import qemu_process
 from tests.unit.resources.drbd.test_bookkeeping import fill, make_read_only
 

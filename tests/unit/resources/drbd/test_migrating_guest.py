@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kvmha.host import SIGCONT, SIGKILL, SIGSTOP
-from kvmha.policy.replica import Replica, Volume
+from kvmha.policy.drbd.replica import Replica, Volume
 from kvmha.resources.drbd import migrating_guest
 from kvmha.resources.drbd.held_role import HeldRole
 from tests.fakes import qemu_cmdline

@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from kvmha.host import CommandTimeout
-from kvmha.policy.replica import dual_primary_mark
+from kvmha.policy.drbd.replica import dual_primary_mark
 from kvmha.resources.drbd import DRBD, held_mark, promote, promotion_score
 from kvmha.resources.drbd.held_role import HeldRole
 from kvmha.tools.systemd import systemctl

@@ -7,7 +7,7 @@ from datetime import datetime, timezone
 import pytest
 
 from kvmha.host import CommandTimeout
-from kvmha.policy import decisions
+from kvmha.policy.journal import decisions
 from kvmha.resources.drbd import peer_data_store
 from kvmha.store import decision_journal
 from kvmha.tools.qemu import qemu_img

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.ocf import codes
-from kvmha.policy.peer_data import AHEAD, EQUAL, WENT_ON
+from kvmha.policy.drbd.peer_data import AHEAD, EQUAL, WENT_ON
 from kvmha.resources.drbd import cluster_nodes, shared_answer
 from kvmha.tools.pacemaker import crm_mon
 

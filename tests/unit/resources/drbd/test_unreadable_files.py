@@ -9,8 +9,8 @@ import pytest
 
 from kvmha import alert
 from kvmha.ocf import codes
-from kvmha.policy.peer_fencing import FENCED, HANDLER_ERROR
-from kvmha.policy.replica import dual_primary_mark
+from kvmha.policy.drbd.peer_fencing import FENCED, HANDLER_ERROR
+from kvmha.policy.drbd.replica import dual_primary_mark
 from kvmha.resources.drbd import before_resync, dual_primary, fence_peer, lasting_file, split_brain_mark
 from tests.unit.resources.drbd.test_before_resync import ACCOUNT, ENVIRON, MARK
 from tests.unit.resources.drbd.test_fence_peer import ScriptedNode

@@ -7,7 +7,7 @@ import pytest
 from kvmha.host import CommandFailed, Completed
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy.network_links import DAD_FAILED, TENTATIVE, Address, Link
+from kvmha.policy.networks.network_links import DAD_FAILED, TENTATIVE, Address, Link
 from kvmha.resources.floating_ip import FloatingIP, announce
 from kvmha.tools.network import rtnetlink
 from kvmha.tools.network.neighbour import AddressClaim

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.network_links import normalize_address
+from kvmha.policy.networks.network_links import normalize_address
 
 GATEWAYS = ("fe80::1", "169.254.1.1")
 """One on each link: guests have the same default gateway in each VLAN."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.ocf import codes
-from kvmha.policy.network_links import DAD_FAILED, TENTATIVE
+from kvmha.policy.networks.network_links import DAD_FAILED, TENTATIVE
 
 VIP = "10.77.0.100"
 VIP6 = "2001:db8::100"

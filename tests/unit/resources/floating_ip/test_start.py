@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
-from kvmha.policy.network_links import DAD_FAILED, TENTATIVE, Link
+from kvmha.policy.networks.network_links import DAD_FAILED, TENTATIVE, Link
 from kvmha.tools.network import service_probe
 from kvmha.tools.network.neighbour import AddressClaim
 from tests.unit.resources.floating_ip.conftest import FakePort

@@ -6,11 +6,11 @@ import pytest
 
 from kvmha import alert
 from kvmha.ocf import state_file
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.migrated_guest import GuestCondition, GuestView, NetworkView
-from kvmha.policy.network_links import Link
-from kvmha.resources.virtual_domain import after_migration, guest_condition, guest_observer, migration_checks
-from kvmha.resources.virtual_domain.after_migration import PROGRAM, MigrationCheck
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.migration.migrated_guest import GuestCondition, GuestView, NetworkView
+from kvmha.policy.networks.network_links import Link
+from kvmha.resources.virtual_domain.migration import after_migration, guest_condition, guest_observer, migration_checks
+from kvmha.resources.virtual_domain.migration.after_migration import PROGRAM, MigrationCheck
 from kvmha.tools.network import rtnetlink
 from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
 from tests.unit.resources.virtual_domain.calls import CONFIG, UUID, definition

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.guest import GuestIdentity
-from kvmha.policy.migrated_guest import GuestCondition
-from kvmha.resources.virtual_domain.guest_condition import ConditionReader
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.migration.migrated_guest import GuestCondition
+from kvmha.resources.virtual_domain.migration.guest_condition import ConditionReader
 from kvmha.tools.domain.traits import parse_traits
 from tests.fakes import FakeHost
 
@@ -38,7 +38,7 @@ class Libvirt:
 def test_a_slow_answer_says_nothing_of_the_clock(monkeypatch, seconds, offset_s):
     host = FakeHost()
     host.wall_clock = lambda: 5000.0 + host.clock
-    monkeypatch.setattr("kvmha.policy.guest_performance.measure_performance", lambda first, second: None)
+    monkeypatch.setattr("kvmha.policy.migration.guest_performance.measure_performance", lambda first, second: None)
     reader = ConditionReader(host, Libvirt(host, seconds), GuestIdentity(name="web1"))
     assert reader.finish().clock_offset_s == (offset_s and pytest.approx(offset_s))
 

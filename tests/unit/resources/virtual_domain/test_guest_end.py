@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.ocf import codes
-from kvmha.policy.guest_state import CLEAN_SHUTDOWN
-from kvmha.resources.virtual_domain import guest_end
+from kvmha.policy.guests.guest_state import CLEAN_SHUTDOWN
+from kvmha.resources.virtual_domain.monitoring import guest_end
 from kvmha.tools.libvirt import domain_log
 from tests.fakes import HANGS
 from tests.unit.resources.virtual_domain.calls import CONFIG, UUID, call, reason

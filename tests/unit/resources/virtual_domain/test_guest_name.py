@@ -425,7 +425,7 @@ def test_a_slip_in_a_parameter_of_a_running_guest_does_not_end_it_and_shows(host
 
 
 def test_a_process_that_is_known_by_its_uuid_alone_has_its_name_from_there(host):
-    from kvmha.policy.guest import GuestIdentity
+    from kvmha.policy.guests.guest import GuestIdentity
     from kvmha.tools.qemu import qemu_process
 
     host.processes[7] = qemu_cmdline("a,b", UUID)

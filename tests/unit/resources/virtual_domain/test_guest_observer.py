@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.network_links import Link, Neighbour
-from kvmha.resources.virtual_domain import guest_observer
-from kvmha.resources.virtual_domain.guest_observer import GuestCard
+from kvmha.policy.networks.network_links import Link, Neighbour
+from kvmha.resources.virtual_domain.migration import guest_observer
+from kvmha.resources.virtual_domain.migration.guest_observer import GuestCard
 from kvmha.tools.network import link_frames, neighbour, rtnetlink
 from kvmha.tools.network.neighbour import AddressClaim
 from tests.fakes import FakeHost

@@ -9,7 +9,8 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
 from kvmha.policy.migration_prediction import MOVED, PastMigration
-from kvmha.resources.virtual_domain import VirtualDomain, migration_history
+from kvmha.resources.virtual_domain import VirtualDomain
+from kvmha.resources.virtual_domain.migration import migration_history
 from kvmha.store.files import MIGRATIONS
 from kvmha.tools.libvirt import LibvirtError, LibvirtLost, LibvirtSilent, MigrationRefused, Progress, domain_log
 from kvmha.tools.linux import proc_net

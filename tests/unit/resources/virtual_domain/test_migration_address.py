@@ -8,7 +8,8 @@ from kvmha.host import CommandMissing
 from kvmha.ocf import codes
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
-from kvmha.resources.virtual_domain import VirtualDomain, migration_parameters
+from kvmha.resources.virtual_domain import VirtualDomain
+from kvmha.resources.virtual_domain.migration import migration_parameters
 from kvmha.tools.libvirt import migration_uri, qemu_conf
 from kvmha.tools.network import network_path, ss
 from tests.fakes import REFUSES, FakeHost, FakeLibvirt

@@ -7,8 +7,9 @@ import pytest
 from kvmha.ocf import codes
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy import decisions
-from kvmha.resources.virtual_domain import VirtualDomain, migration_history, migration_totals
+from kvmha.policy.journal import decisions
+from kvmha.resources.virtual_domain import VirtualDomain
+from kvmha.resources.virtual_domain.migration import migration_history, migration_totals
 from kvmha.store import decision_journal
 from kvmha.tools.libvirt import LibvirtError, Progress
 from kvmha.tools.libvirt.migration import parse_progress

@@ -7,7 +7,8 @@ import pytest
 from kvmha.ocf import codes
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
-from kvmha.resources.virtual_domain import VirtualDomain, migration_parameters
+from kvmha.resources.virtual_domain import VirtualDomain
+from kvmha.resources.virtual_domain.migration import migration_parameters
 from tests.unit.resources.virtual_domain.calls import CONFIG, call, reason
 
 

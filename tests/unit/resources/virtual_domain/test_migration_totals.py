@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 from kvmha.policy.migration_prediction import PastMigration
-from kvmha.resources.virtual_domain import migration_totals
-from kvmha.resources.virtual_domain.migration_totals import MigrationTotals
+from kvmha.resources.virtual_domain.migration import migration_totals
+from kvmha.resources.virtual_domain.migration.migration_totals import MigrationTotals
 from tests.fakes import FakeHost
 
 

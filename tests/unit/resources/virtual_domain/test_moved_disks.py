@@ -10,7 +10,7 @@ import pytest
 
 from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
-from kvmha.policy.guest_state import RESUMED_FILE
+from kvmha.policy.guests.guest_state import RESUMED_FILE
 from kvmha.storage import definition_copies, left_disks
 from kvmha.store import blocks
 from kvmha.store.files import LEFT_DISKS

@@ -161,7 +161,7 @@ def test_a_definition_that_cannot_be_read_says_nothing_of_the_disks(host, starte
 
 
 def test_a_healthy_guest_is_compared_once(host, started, run, monkeypatch):
-    monkeypatch.setattr("kvmha.resources.virtual_domain.running_disks.compare", lambda *_given: 1 / 0)
+    monkeypatch.setattr("kvmha.resources.virtual_domain.disks.running_disks.compare", lambda *_given: 1 / 0)
     assert monitor(host) == codes.SUCCESS
 
 

@@ -11,7 +11,7 @@ import pytest
 from kvmha import alert
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.ocf import codes
-from kvmha.policy import service_check
+from kvmha.policy.guests import service_check
 from kvmha.resources.virtual_domain import storage_watch
 from kvmha.storage import disk_probe
 from kvmha.tools.block import dmsetup

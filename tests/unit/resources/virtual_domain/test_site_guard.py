@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
-from kvmha.policy.site_switch import Absence, Taken, Watch
+from kvmha.policy.sites.site_switch import Absence, Taken, Watch
 from kvmha.store import blocks
 from kvmha.store.files import SITE_WATCH
 from tests.unit.resources.virtual_domain.calls import CONFIG, OTHER, UUID, call, reason

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.resources.virtual_domain import snapshot_revert
+from kvmha.resources.virtual_domain.disks import snapshot_revert
 from kvmha.tools.libvirt import hook
 from tests.fakes import FakeHost
 

@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.host import CommandMissing, Process
 from kvmha.ocf import codes
-from kvmha.resources.virtual_domain import disk_copy_state
+from kvmha.resources.virtual_domain.migration import disk_copy_state
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import move_constraint
 from kvmha.tools.qemu import qemu_process
@@ -219,9 +219,11 @@ def test_a_copy_that_was_arriving_and_goes_again_is_not_a_start_that_succeeded(h
 def test_a_disk_in_a_pool_that_start_resources_starts_is_looked_for_afterwards(host, libvirt, monkeypatch):
     order = []
     monkeypatch.setattr(
-        "kvmha.resources.virtual_domain.pools_and_networks.prepare_resources", lambda *_: order.append("pools")
+        "kvmha.resources.virtual_domain.starting.pools_and_networks.prepare_resources", lambda *_: order.append("pools")
     )
-    monkeypatch.setattr("kvmha.resources.virtual_domain.start_checks.check_start", lambda *_: order.append("disks"))
+    monkeypatch.setattr(
+        "kvmha.resources.virtual_domain.starting.start_checks.check_start", lambda *_: order.append("disks")
+    )
     assert call(host, "start", start_resources="true") == codes.SUCCESS
     assert order == ["pools", "disks"]
 
@@ -342,7 +344,7 @@ DEVICES = """<devices>
 
 @BY
 def test_start_resources_starts_what_the_definition_names_before_the_guest(host, libvirt, given, monkeypatch):
-    monkeypatch.setattr("kvmha.resources.virtual_domain.start_checks.check_start", lambda *_: None)
+    monkeypatch.setattr("kvmha.resources.virtual_domain.starting.start_checks.check_start", lambda *_: None)
     host.files[CONFIG] = definition(more=DEVICES).encode()
     for guest in libvirt.guests:
         guest.xml = definition(more=DEVICES)
@@ -359,7 +361,7 @@ def test_start_resources_starts_what_the_definition_names_before_the_guest(host,
 @pytest.mark.parametrize("trouble", [REFUSES, HANGS])
 @pytest.mark.parametrize("what", ["start_pool fast", "start_network inside"])
 def test_a_pool_or_network_that_does_not_start_is_named(host, libvirt, trouble, what, monkeypatch, capfd):
-    monkeypatch.setattr("kvmha.resources.virtual_domain.start_checks.check_start", lambda *_: None)
+    monkeypatch.setattr("kvmha.resources.virtual_domain.starting.start_checks.check_start", lambda *_: None)
     host.files[CONFIG] = definition(more=DEVICES).encode()
     libvirt.trouble[what] = trouble
     assert call(host, "start", start_resources="true") == codes.ERR_GENERIC
@@ -375,7 +377,7 @@ def test_what_speaks_against_a_start_is_asked_before_anything_is_done(host, libv
         assert definition.guest.name == "web1"
         raise OcfError(codes.ERR_GENERIC, "web1 runs on n2")
 
-    monkeypatch.setattr("kvmha.resources.virtual_domain.start_checks.check_start", refuse)
+    monkeypatch.setattr("kvmha.resources.virtual_domain.starting.start_checks.check_start", refuse)
     assert call(host, "start", start_resources="1", backingfile=BASE) == codes.ERR_GENERIC
     assert set(libvirt.calls) <= {"domain", "persistent_domain"}
     assert not [argv for argv in host.ran if argv[0] == "qemu-img"]

@@ -9,11 +9,12 @@ from kvmha.host import CommandMissing, CommandTimeout
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy import decisions
-from kvmha.policy.guest import PROOF_UUID, GuestIdentity
-from kvmha.resources.virtual_domain import VirtualDomain, start_checks
+from kvmha.policy.guests.guest import PROOF_UUID, GuestIdentity
+from kvmha.policy.journal import decisions
+from kvmha.resources.virtual_domain import VirtualDomain
 from kvmha.resources.virtual_domain.definition import Definition
-from kvmha.resources.virtual_domain.peer_check import FRESH_S, query_cluster, query_peers
+from kvmha.resources.virtual_domain.starting import start_checks
+from kvmha.resources.virtual_domain.starting.peer_check import FRESH_S, query_cluster, query_peers
 from kvmha.store import decision_journal
 from kvmha.store.files import MEMORY_CLAIMS
 from kvmha.tools import drbd

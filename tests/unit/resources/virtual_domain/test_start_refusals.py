@@ -7,8 +7,9 @@ import pytest
 from kvmha.firmware.state import FirmwareError, GuestFirmware
 from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
-from kvmha.policy.disk_places import OWN
-from kvmha.resources.virtual_domain import disk_record, firmware
+from kvmha.policy.disks.disk_places import OWN
+from kvmha.resources.virtual_domain import firmware
+from kvmha.resources.virtual_domain.disks import disk_record
 from tests.unit.resources.virtual_domain.calls import CONFIG, call, reason
 
 pytestmark = pytest.mark.usefixtures("libvirt", "config")

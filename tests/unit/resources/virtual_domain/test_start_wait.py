@@ -8,8 +8,9 @@ from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
 from kvmha.ocf.agent import run_action
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy.guest import GuestIdentity
-from kvmha.resources.virtual_domain import VirtualDomain, start_wait
+from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.resources.virtual_domain import VirtualDomain
+from kvmha.resources.virtual_domain.starting import start_wait
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
 from kvmha.tools.pacemaker.cib import editor, kept_stopped, target_role
 from tests.fakes import REFUSES

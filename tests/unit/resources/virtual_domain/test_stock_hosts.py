@@ -9,7 +9,7 @@ import pytest
 from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
 from kvmha.ocf.report import KEPT_LENGTH
-from kvmha.resources.virtual_domain import start_locks
+from kvmha.resources.virtual_domain.starting import start_locks
 from kvmha.storage import guest_user
 from kvmha.tools.domain import error_policy
 from kvmha.tools.libvirt import LibvirtError, qemu_conf

@@ -19,7 +19,7 @@ from tests.fakes import DEAF, HANGS, REFUSES, SILENT, UNREACHABLE, qemu_cmdline
 UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
 CONFIG = "/etc/kvmha/guests/web1.xml"
 STATUS = f"{STATUS_FOLDER}/web1.xml"
-SAVING = "kvmha.resources.virtual_domain.stop.saved_state"
+SAVING = "kvmha.resources.virtual_domain.stopping.stop.saved_state"
 
 
 class Stop:

@@ -10,7 +10,8 @@ import pytest
 from kvmha.host import CommandMissing, CommandTimeout
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.env import OcfEnv
-from kvmha.resources.virtual_domain import firmware_watch, stop_helper
+from kvmha.resources.virtual_domain import firmware_watch
+from kvmha.resources.virtual_domain.stopping import stop_helper
 from kvmha.tools.qemu.qemu_process import STATUS_FOLDER
 from tests.unit.resources.virtual_domain.calls import CONFIG, REMEMBERED, UUID, call
 

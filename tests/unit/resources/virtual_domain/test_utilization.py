@@ -7,7 +7,8 @@ import pytest
 from kvmha.host import CommandMissing, CommandTimeout
 from kvmha.ocf import codes
 from kvmha.ocf.env import OcfEnv
-from kvmha.resources.virtual_domain import VirtualDomain, utilization
+from kvmha.resources.virtual_domain import VirtualDomain
+from kvmha.resources.virtual_domain.starting import utilization
 from tests.fakes import HANGS, REFUSES
 from tests.unit.resources.virtual_domain.calls import CONFIG, call
 

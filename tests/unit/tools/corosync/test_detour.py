@@ -7,7 +7,8 @@ import pytest
 from kvmha.host import CommandTimeout
 from kvmha.nodes.access import NodeAccess
 from kvmha.ocf.env import OcfEnv
-from kvmha.resources.virtual_domain import VirtualDomain, migration_address
+from kvmha.resources.virtual_domain import VirtualDomain
+from kvmha.resources.virtual_domain.migration import migration_address
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_cfgtool, corosync_conf, detour
 from kvmha.tools.libvirt import Migration, migration_uri

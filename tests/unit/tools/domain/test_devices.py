@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.migration_devices import (
+from kvmha.policy.migration.migration_devices import (
     ALLOWS,
     COLD,
     DEPENDS,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.guest_needs import GuestNeeds
+from kvmha.policy.guests.guest_needs import GuestNeeds
 from kvmha.tools.domain.needs import parse
 
 PCI = "<source><address domain='0x0000' bus='0x3' slot='0x0a' function='0x0'/></source>"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.migrated_guest import GuestCondition, GuestTraits, compare_conditions
+from kvmha.policy.migration.migrated_guest import GuestCondition, GuestTraits, compare_conditions
 from kvmha.tools.domain.traits import parse_traits
 
 XML = """<domain type='kvm' id='{id}'><name>web1</name>

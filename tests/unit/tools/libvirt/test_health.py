@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha.host import CommandTimeout
-from kvmha.policy.guest import GuestIdentity, GuestState
+from kvmha.policy.guests.guest import GuestIdentity, GuestState
 from kvmha.tools.libvirt import REASONS, STATES, Libvirt, LibvirtError, LibvirtSilent
 from kvmha.tools.libvirt.migration import parse_dirty_rate
 from tests.fakes import FakeHost

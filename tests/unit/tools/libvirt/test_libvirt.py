@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 
 from kvmha.host import CommandTimeout
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.libvirt import (
     Libvirt,
     LibvirtError,

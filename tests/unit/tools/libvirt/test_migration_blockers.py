@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.policy.guest import GuestIdentity
+from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.libvirt import Libvirt, MigrationBlockers
 from tests.fakes import FakeHost
 

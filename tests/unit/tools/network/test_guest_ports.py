@@ -7,7 +7,7 @@ import json
 import pytest
 
 from kvmha.host import CommandError
-from kvmha.policy.network_links import Link
+from kvmha.policy.networks.network_links import Link
 from kvmha.store.files import PORT_VLANS
 from kvmha.tools.network import guest_ports, rtnetlink
 from tests.fakes import FakeHost

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.network_links import Address
+from kvmha.policy.networks.network_links import Address
 from kvmha.tools.network import conntrack, ip
 from kvmha.tools.network.ip import AddressSettings
 

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.policy.network_links import Address, Link, Neighbour
+from kvmha.policy.networks.network_links import Address, Link, Neighbour
 from kvmha.tools.network import rtnetlink
 
 

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from kvmha.policy.package_updates import PackageUpdate
+from kvmha.policy.maintenance.package_updates import PackageUpdate
 from kvmha.tools.packages import apt, dnf, zypper
 
 # apt 2.6.1

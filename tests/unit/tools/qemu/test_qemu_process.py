@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvmha.host import Process
-from kvmha.policy.guest import GuestIdentity, GuestState
+from kvmha.policy.guests.guest import GuestIdentity, GuestState
 from kvmha.tools.qemu.qemu_process import (
     STATUS_FOLDER,
     find_all_processes,

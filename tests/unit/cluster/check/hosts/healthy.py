@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cluster.check.hosts import check_hosts
-from kvmha.policy.host_facts import Bond, HostFacts, PeerPath, Stall, WriteLatency
+from kvmha.policy.hosts.host_facts import Bond, HostFacts, PeerPath, Stall, WriteLatency
 from tests.unit.cluster.check import examples
 
 GIB = 1024 * 1024

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.host_facts import Bond, Stall, WriteLatency
+from kvmha.policy.hosts.host_facts import Bond, Stall, WriteLatency
 from tests.unit.cluster.check.hosts import healthy
 from tests.unit.cluster.check.hosts.healthy import HOST, PATH, findings
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.policy.host_facts import GuestMemory, HugePagePool
+from kvmha.policy.hosts.host_facts import GuestMemory, HugePagePool
 from tests.unit.cluster.check.hosts.healthy import GIB, findings
 
 

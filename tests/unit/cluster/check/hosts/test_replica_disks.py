@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.host_facts import ReplicaDisk
+from kvmha.policy.hosts.host_facts import ReplicaDisk
 from tests.unit.cluster.check.hosts import healthy
 
 DISK = ReplicaDisk(resource="r0", sector_size=512, thin_pool="vg0/pool", chunk_size=256 << 10)

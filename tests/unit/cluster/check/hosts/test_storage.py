@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.cluster.check.hosts import HOST_RULES, check_hosts
-from kvmha.policy.host_facts import GuestDisk, StorageLayer
+from kvmha.policy.hosts.host_facts import GuestDisk, StorageLayer
 from tests.unit.cluster.check import examples
 from tests.unit.cluster.check.hosts import healthy
 

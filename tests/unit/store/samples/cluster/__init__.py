@@ -8,14 +8,14 @@ from urllib.parse import quote, unquote
 
 from kvmha.actions.command_frame.claims import NodeClaims
 from kvmha.actions.images.catalog import Image
-from kvmha.policy.backup_records import BackupRecord, ProofRecord, UpkeepRecord
-from kvmha.policy.disk_places import DiskRecord
-from kvmha.policy.firmware_copies import FirmwareRecord
-from kvmha.policy.pools import PoolDisk
-from kvmha.policy.replica_comparison import ReplicaComparison
-from kvmha.policy.site import Pull, Replica
-from kvmha.policy.site_switch import Absence
-from kvmha.policy.update_run import UpdateRun
+from kvmha.policy.backups.backup_records import BackupRecord, ProofRecord, UpkeepRecord
+from kvmha.policy.disks.disk_places import DiskRecord
+from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.drbd.replica_comparison import ReplicaComparison
+from kvmha.policy.guests.firmware_copies import FirmwareRecord
+from kvmha.policy.maintenance.update_run import UpdateRun
+from kvmha.policy.sites.site import Pull, Replica
+from kvmha.policy.sites.site_switch import Absence
 from kvmha.storage.left_disks import LeftDisks
 from kvmha.store import attributes, blocks
 from kvmha.store.row import unpack

@@ -7,7 +7,7 @@ import pytest
 from kvmha.cluster.description import cluster_yaml, crmsh_commands, pcs_commands, render
 from kvmha.features.apply import apply_plan, difference_commands
 from kvmha.host import Host
-from kvmha.policy.secret_names import HIDDEN
+from kvmha.policy.cluster.secret_names import HIDDEN
 from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib, pcs
 from kvmha.tools.pacemaker.cib import (

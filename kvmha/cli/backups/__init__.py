@@ -1,0 +1,1 @@
+"""kvmha backup and snapshot."""

@@ -1,0 +1,59 @@
+"""kvmha cluster setup, and kvmha node add and replace: the commands that prepare hosts by root's ssh."""
+
+from __future__ import annotations
+
+import argparse
+import functools
+import os
+import sys
+from collections.abc import Callable
+
+from kvmha.cli.configuration import cluster_apply
+from kvmha.cli.output import start_report
+from kvmha.features.apply import cluster_setup, node_join
+from kvmha.features.apply.apply_description import ApplyOptions
+from kvmha.features.apply.apply_steps import ApplyError
+from kvmha.features.apply.cluster_setup import SetupResult
+from kvmha.features.apply.host_preparation import CertificateOptions
+from kvmha.host import Host
+from kvmha.remedy import advise, with_remedy
+
+
+def set_up(args: argparse.Namespace, host: Host) -> int:
+    """Set the cluster up, or bring it up to date. Raises UserError if that is refused."""
+    return _run(args, functools.partial(cluster_setup.set_up, host, args.description))
+
+
+def join_node(args: argparse.Namespace, host: Host) -> int:
+    """Add a node, or replace its host. Raises UserError if that is refused."""
+    return _run(args, functools.partial(node_join.join_node, host, args.join_as, args.node, args.description))
+
+
+def _run(args: argparse.Namespace, work: Callable[[ApplyOptions, CertificateOptions], SetupResult]) -> int:
+    report = start_report(args)
+    folder = os.path.abspath(args.certificates or os.path.join(os.path.dirname(args.description), "certificates"))
+    certificates = CertificateOptions(folder=folder, replaces_all=args.replace_certificates)
+    try:
+        result = work(cluster_apply.chosen_options(args, report), certificates)
+    except ApplyError as error:
+        print(f"kvmha: {error}", file=sys.stderr)
+        return cluster_apply.FAILED
+    if result.plan is None or result.applied is None:
+        to_do = result.plan.to_do() if result.plan is not None else ()
+        for difference in to_do:
+            report.step(cluster_apply.format_headline(difference))
+        report.finish(to_do=[difference.item.id for difference in to_do])
+        return 0
+    kept = [difference.item.id for difference in result.plan.comparison.by_hand()]
+    if kept:
+        report.step(
+            with_remedy(
+                f"not in the description, and kept: {', '.join(kept)}",
+                "see " + advise(("kvmha", "cluster", "diff", args.description)),
+            )
+        )
+    code = cluster_apply.print_applied(result.plan, result.applied, report, is_fencing_proven=result.is_fencing_proven)
+    if result.is_fencing_proven:
+        return code
+    print("kvmha: not all fence devices answer (correct cluster.yaml, then run this command again)", file=sys.stderr)
+    return cluster_apply.FAILED

@@ -1,0 +1,1 @@
+"""kvmha disk, pool and image."""

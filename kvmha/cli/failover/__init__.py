@@ -1,0 +1,1 @@
+"""The verbs that predict and prove a failover."""

@@ -1,0 +1,1 @@
+"""kvmha guest and export."""

@@ -1,0 +1,1 @@
+"""The verbs that move guests, update nodes, and switch the cluster off and on."""

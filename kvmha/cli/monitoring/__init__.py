@@ -1,0 +1,1 @@
+"""The verbs that show what is, and what has happened."""

@@ -1,0 +1,1 @@
+"""Backups and snapshots: when one is due, what it reads, and which ones are kept."""

@@ -1,0 +1,1 @@
+"""DRBD: a replica's health, its promotion, what is done about a lost peer, and split brain."""

@@ -1,0 +1,302 @@
+"""Gates of a drill: what must hold before a fault is made on purpose.
+
+Invariant: what is not known keeps a gate closed; a node is taken away only where the others keep quorum; and what may
+harm is done to a node only where the others have room for its guests, and are proven to be able to fence it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from kvmha.policy import placement, quorum
+from kvmha.policy.backups import backup_plan
+from kvmha.policy.cluster.cluster_snapshot import REDUCED, ClusterSnapshot
+from kvmha.policy.fencing import fencing_levels, fencing_proof, level_proofs
+from kvmha.policy.recovery import failover
+from kvmha.policy.values.time_window import DAY_MIN, parse_window
+from kvmha.record import Record
+from kvmha.remedy import advise
+
+NODES = "nodes"
+QUORUM = "quorum"
+ROOM = "room"
+FENCING = "fencing"
+DISKS = "disks"
+REST = "rest"
+DRILLS = "drills"
+MIGRATION = "migration"
+PLACE = "place"
+BACKUP = "backup"
+WINDOW = "window"
+REACH = "reach"
+GATES = (NODES, QUORUM, ROOM, FENCING, DISKS, REST, DRILLS, MIGRATION, PLACE, BACKUP, WINDOW, REACH)
+
+
+class Gate(Record):
+    """One thing that must hold: whether it does, why, and what to do where it does not."""
+
+    name: str
+    is_open: bool
+    said: str
+    remedy: str = ""
+
+
+class BackupState(Record):
+    """Whether there is a backup as fresh as the operator demands."""
+
+    is_fresh: bool
+    said: str
+
+
+class DrillContext(Record):
+    """What matters for a drill beside the cluster itself."""
+
+    here: str
+    """The node from which it is run."""
+    now: float
+    minute: int
+    """Of the local day."""
+    window: str = ""
+    """HH:MM-HH:MM, or nothing where none is demanded."""
+    operations: Mapping[str, Mapping[str, str] | None] = {}
+    """By node, what libvirt does with guests there and takes long: a move, a save; None for a node that says nothing
+    of it."""
+    unreached: Mapping[str, str] = {}
+    """By node that does not answer, why."""
+    drills: Mapping[str, str] = {}
+    """By other node, the drill that is run from there; each takes its own node's lock before it asks the others, so
+    that of two at the same time at least one sees the other."""
+    backup: BackupState | None = None
+    """None where none is demanded."""
+    tests_fencing: bool = False
+    """The drill proves a fencing level itself."""
+
+
+def check_gates(
+    snapshot: ClusterSnapshot, around: DrillContext, *, target: str, takes_node: bool, may_harm: bool = False
+) -> tuple[Gate, ...]:
+    """Return the gates of a drill on a node: for one that takes the node away, and one that interrupts what runs there,
+    where a stop that fails afterwards takes the node away as well.
+    """
+    return tuple(_check_all(snapshot, around, target, takes_node=takes_node, may_harm=may_harm or takes_node))
+
+
+def _check_all(
+    snapshot: ClusterSnapshot, around: DrillContext, target: str, *, takes_node: bool, may_harm: bool
+) -> Iterator[Gate]:
+    yield _nodes_gate(snapshot)
+    yield _rest_gate(snapshot)
+    yield _drills_gate(around.drills)
+    yield _migration_gate(snapshot, around)
+    yield check_quorum(snapshot, target if takes_node else "")
+    yield check_disks(snapshot)
+    if takes_node:
+        yield _place_gate(target, around.here)
+    if may_harm:
+        yield _room_gate(snapshot)
+        yield _fencing_gate(snapshot, target, around)
+    if around.backup is not None:
+        yield _backup_gate(around.backup)
+    if around.window:
+        yield _window_gate(around.window, around.minute)
+    yield _reach_gate(around.unreached)
+
+
+def join_gates(judgements: Iterable[tuple[Gate, ...]]) -> tuple[Gate, ...]:
+    """Return the gates of several targets as one set: a gate is closed if it is closed for one of them."""
+    by_name: dict[str, Gate] = {}
+    for gate in (gate for gates in judgements for gate in gates):
+        if gate.name not in by_name or (by_name[gate.name].is_open and not gate.is_open):
+            by_name[gate.name] = gate
+    return tuple(by_name.values())
+
+
+def _nodes_gate(snapshot: ClusterSnapshot) -> Gate:
+    away = [node.name for node in snapshot.members if not node.is_usable]
+    if len(snapshot.members) < 2:
+        return Gate(name=NODES, is_open=False, said="only one node", remedy="a drill needs another node that goes on")
+    if away:
+        message = f"{', '.join(away)} cannot run anything now"
+        return Gate(
+            name=NODES,
+            is_open=False,
+            said=message,
+            remedy="bring all nodes back first; " + advise("kvmha status", "says more"),
+        )
+    return Gate(name=NODES, is_open=True, said="all nodes can run guests")
+
+
+def find_failures(snapshot: ClusterSnapshot) -> list[str]:
+    """Return a sentence for each operation that has failed and was not cleaned up."""
+    return [
+        f"{failure.resource} failed on {failure.node}" for failure in snapshot.failures if failure.rc not in REDUCED
+    ]
+
+
+def _rest_gate(snapshot: ClusterSnapshot) -> Gate:
+    busy = [f"{resource.name} is {resource.pending.lower()}" for resource in snapshot.resources if resource.pending]
+    blocked = [f"{resource.name} is blocked" for resource in snapshot.resources if resource.is_blocked]
+    idle = [f"{guest.name} does not run" for guest in snapshot.guests if guest.is_wanted and not guest.nodes]
+    loose = [f"{resource.name} is not managed" for resource in snapshot.resources if not resource.is_managed]
+    problems = [*busy, *find_failures(snapshot), *blocked, *idle, *loose]
+    if problems:
+        message = "; ".join(problems[:3]) + (" ..." if len(problems) > 3 else "")
+        return Gate(
+            name=REST,
+            is_open=False,
+            said=message,
+            remedy="wait for its end, or fix it and clear the failure as kvmha status says",
+        )
+    return Gate(name=REST, is_open=True, said="nothing failed, nothing is under way")
+
+
+def _drills_gate(drills: Mapping[str, str]) -> Gate:
+    if drills:
+        message = "; ".join(f"{drill} is run from {node}" for node, drill in sorted(drills.items()))
+        return Gate(
+            name=DRILLS,
+            is_open=False,
+            said=message,
+            remedy="wait for its end, or end it with "
+            + advise("kvmha drill abort", node=min(drills), place=f"on {min(drills)}"),
+        )
+    return Gate(name=DRILLS, is_open=True, said="no other node runs a drill")
+
+
+def _reach_gate(unreached: Mapping[str, str]) -> Gate:
+    if unreached:
+        message = "; ".join(f"{node}: {why}" for node, why in unreached.items())
+        remedy = "let root log in there by ssh without a password, and install kvmha there"
+        if all("timed out" in why for why in unreached.values()):
+            remedy = "check its load and its network, and try again"
+        return Gate(name=REACH, is_open=False, said=message, remedy=remedy)
+    return Gate(name=REACH, is_open=True, said="every node can be reached")
+
+
+def _migration_gate(snapshot: ClusterSnapshot, around: DrillContext) -> Gate:
+    """Judge moves, also those that somebody has ordered past the cluster, and all else that libvirt is busy with."""
+    jobs = [
+        f"{guest.name} is {guest.pending.lower()}" for guest in snapshot.guests if "migrat" in guest.pending.lower()
+    ]
+    silent = []
+    for node in (member.name for member in snapshot.members):
+        operations = around.operations.get(node)
+        silent += [node] if operations is None else []
+        jobs += [
+            f"{operation} of {name} is under way on {node}" for name, operation in sorted((operations or {}).items())
+        ]
+    if jobs:
+        message = "; ".join(jobs[:3]) + (" ..." if len(jobs) > 3 else "")
+        return Gate(
+            name=MIGRATION,
+            is_open=False,
+            said=message,
+            remedy="wait for its end; see " + advise("kvmha tasks") + ", and virsh domjobinfo",
+        )
+    if silent:
+        message = f"{', '.join(silent)}: not known whether a guest is migrating"
+        return Gate(name=MIGRATION, is_open=False, said=message, remedy="see the gate reach")
+    return Gate(name=MIGRATION, is_open=True, said="no guest is migrating or being saved")
+
+
+def judge_own_backups(snapshot: ClusterSnapshot, *, now: float) -> BackupState | None:
+    """Return whether the backups that the cluster makes are fresh; None if it makes none."""
+    states = backup_plan.judge_backups(snapshot, now=now)
+    # The backup that follows a stop may wait for the night.
+    problems = backup_plan.format_problems(state for state in states if state.is_missing or state.is_bad)
+    message = "; ".join(problems) or "every guest has a fresh backup"
+    return BackupState(is_fresh=not problems, said=message) if states else None
+
+
+def _backup_gate(backup: BackupState) -> Gate:
+    remedy = "" if backup.is_fresh else "make a backup first"
+    return Gate(name=BACKUP, is_open=backup.is_fresh, said=backup.said, remedy=remedy)
+
+
+def check_quorum(snapshot: ClusterSnapshot, lost: str) -> Gate:
+    """Return the gate that the nodes that are online have quorum, without one that is named."""
+    if not snapshot.is_quorate:
+        return Gate(
+            name=QUORUM, is_open=False, said="the cluster has no quorum", remedy=advise("kvmha quorum", "shows why")
+        )
+    settings, is_assumed = failover.quorum_settings(snapshot)
+    left = [node.name for node in snapshot.members if node.is_online and node.name != lost]
+    if is_assumed:
+        return Gate(name=QUORUM, is_open=False, said="no corosync.conf is known", remedy="run it on a node")
+    device_alive = snapshot.is_device_alive is not False
+    if not quorum.judge_split(settings, [left], device_alive=device_alive).parts[0].part.is_quorate:
+        message = (
+            f"without {lost} the others would have no quorum"
+            if lost
+            else "the nodes that are online would have no quorum"
+        )
+        return Gate(name=QUORUM, is_open=False, said=message, remedy=advise("kvmha quorum", "shows who would go on"))
+    return Gate(name=QUORUM, is_open=True, said=f"quorum remains with {', '.join(left)}")
+
+
+def _room_gate(snapshot: ClusterSnapshot) -> Gate:
+    plans = placement.n_plus_one(snapshot)
+    remedy = "" if plans.holds else "free some capacity"
+    if plans.holds is None:
+        names = [node.name for node in snapshot.members if node.memory_mib is None]
+        names += [guest.name for guest in snapshot.guests if guest.memory_mib is None]
+        remedy = f"set memory for {', '.join(names)} in cluster.yaml, or the utilization hv_memory"
+    return Gate(name=ROOM, is_open=plans.holds is True, said=plans.said, remedy=remedy)
+
+
+def _fencing_gate(snapshot: ClusterSnapshot, target: str, around: DrillContext) -> Gate:
+    now = around.now
+    if not snapshot.is_fencing_on:
+        return Gate(
+            name=FENCING, is_open=False, said="fencing is off", remedy=fencing_levels.advise_fencing_on(snapshot)
+        )
+    node = snapshot.node(target)
+    levels = level_proofs.judge_node(snapshot, node) if node is not None else ()
+    failed = [proof for proof in levels if proof.state == level_proofs.FAILED]
+    if failed and not around.tests_fencing:
+        remedy = advise("kvmha status", "says how to prove it again")
+        return Gate(name=FENCING, is_open=False, said=level_proofs.describe_failure(failed[0]), remedy=remedy)
+    paths = [path for path in snapshot.fence_paths if path.target == target]
+    if not paths and node is not None and node.has_watchdog_fencing:
+        return _watchdog_gate(
+            target, is_proven=all(proof.state == level_proofs.PROVEN for proof in levels), around=around
+        )
+    judged = fencing_proof.judge_paths(paths, snapshot.fence_trials, now=now)
+    is_proven, message = fencing_proof.summarize_proofs(judged, now=now)
+    remedy = "" if is_proven else advise(f"kvmha fence prove --node {target}", place="on every node")
+    return Gate(name=FENCING, is_open=is_proven is True, said=message, remedy=remedy)
+
+
+def _watchdog_gate(target: str, *, is_proven: bool, around: DrillContext) -> Gate:
+    """Judge a node that only its watchdog fences: there is no device to ask."""
+    if is_proven or around.tests_fencing:
+        return Gate(name=FENCING, is_open=True, said=f"its watchdog fences {target}")
+    remedy = advise(f"kvmha drill run self-fencing --node {target} --destructive", "proves it")
+    return Gate(name=FENCING, is_open=False, said=f"the watchdog of {target} is not proven", remedy=remedy)
+
+
+def check_disks(snapshot: ClusterSnapshot) -> Gate:
+    """Return the gate that every DRBD resource is up to date on two nodes."""
+    disks = sorted({replica.disk for replica in snapshot.replicas})
+    short = [disk for disk in disks if len(snapshot.up_to_date_nodes(disk)) < 2]
+    if short:
+        message = f"{', '.join(short)}: not up to date on two nodes"
+        return Gate(name=DISKS, is_open=False, said=message, remedy=advise("kvmha drbd status", "shows the progress"))
+    return Gate(name=DISKS, is_open=True, said="every DRBD resource is up to date on two nodes")
+
+
+def _place_gate(target: str, here: str) -> Gate:
+    if target == here:
+        message = f"{target}: the drill is run from this node, which would go down with it"
+        return Gate(name=PLACE, is_open=False, said=message, remedy="run it on another node")
+    return Gate(name=PLACE, is_open=True, said=f"the drill is run from {here}")
+
+
+def _window_gate(window: str, minute: int) -> Gate:
+    span = parse_window(window)
+    if span is None:
+        return Gate(name=WINDOW, is_open=False, said=f"invalid window: {window}", remedy="write it as 22:00-04:00")
+    first, last = span
+    is_in = (minute - first) % DAY_MIN < (last - first) % DAY_MIN
+    message = f"it is {minute // 60:02d}:{minute % 60:02d}, and the window is {window}"
+    return Gate(name=WINDOW, is_open=is_in, said=message, remedy="" if is_in else "wait for it")

@@ -1,0 +1,1 @@
+"""One guest: its identity, state and needs, and the checks before its start."""

@@ -1,0 +1,1 @@
+"""One host: the facts that it reports, its memory and its processors."""

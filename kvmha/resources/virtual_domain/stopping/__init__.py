@@ -1,0 +1,1 @@
+"""The stop of a guest, and what is saved at it."""
