@@ -191,7 +191,7 @@ def test_a_guest_that_is_stopping_is_not_cloned():
 def test_a_guest_whose_stop_is_taken_back_is_not_said_to_be_stopped():
     world = clusters.three_nodes()
     world.guests.allow("db1", STOP, END)
-    with held_at_call(world, "guest stop db1", power.rest, "wait_briefly") as stop:
+    with held_at_call(world, "guest stop db1", power.LiveCluster, "wait_for_rest") as stop:
         set_role(world, "db1", "Started")
         world.sleep(30)
     assert stop.done.rc == 1

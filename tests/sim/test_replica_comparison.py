@@ -176,7 +176,7 @@ def test_no_backup_is_read_from_a_replica_that_differs(mocker):
     world = timers.stop(pair_with_backup(), TIMER)
     spoil(world, "n1", MIB)
     world.kvmha("n1", f"drbd verify {DISK}", rc=1)
-    reads_of_peers = mocker.spy(peer_backup, "_store_on")
+    reads_of_peers = mocker.spy(peer_backup.STORE_SNAPSHOT, "call")
     run(world, "backup run web1")
     assert reads_of_peers.call_count == 0
     run(world, f"drbd mend {DISK}", "backup run web1")
