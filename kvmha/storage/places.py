@@ -1,4 +1,4 @@
-"""The places of a guest's written disks on this node (policy/disk_places)."""
+"""The places of a guest's written disks on this node (policy/disks/disk_places)."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ PACKAGE = "last_kvmha"
 FOLDER = Path(CHECKOUT, "build", f"sim-{LAST_RELEASE}")
 """Simulated processes read real files only below the checkout."""
 
-SHARED = ("record", "remedy", "system_log")
+SHARED = {"record": "kvmha.record", "remedy": "kvmha.remedy", "system_log": "kvmha.host.system_log"}
 
 SHARE_HOST = """
 import kvmha.host as _own
@@ -49,10 +49,8 @@ def _unpack():
         package = (draft / "kvmha").rename(draft / PACKAGE)
         for path in package.rglob("*.py"):
             path.write_text(_rename(path.read_text(), draft).replace("sys.meta_path.append(_OldNameFinder)", ""))
-        for module in SHARED:
-            (package / f"{module}.py").write_text(
-                f"import sys, kvmha.{module}\nsys.modules[__name__] = kvmha.{module}\n"
-            )
+        for module, own in SHARED.items():
+            (package / f"{module}.py").write_text(f"import sys, {own}\nsys.modules[__name__] = {own}\n")
         with open(package / "host.py", "a", encoding="utf-8") as file:
             file.write(SHARE_HOST)
         if not FOLDER.exists():

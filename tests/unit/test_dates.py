@@ -33,4 +33,4 @@ def test_what_is_no_time_is_a_dash(at):
 def test_no_other_module_formats_a_time_unless_for_a_foreign_program(checkout):
     library = checkout / "kvmha"
     paths = (path for path in library.rglob("*.py") if library / "tools" not in path.parents)
-    assert [path for path in paths if re.search(r"strftime|\w:%Y", path.read_text())] == [library / "dates.py"]
+    assert [path for path in paths if re.search(r"strftime|\w:%Y", path.read_text())] == [library / "host/dates.py"]

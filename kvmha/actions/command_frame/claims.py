@@ -1,4 +1,4 @@
-"""The claims of commands on guests: taken, released and read here. ``policy.claims`` has the rules.
+"""The claims of commands on guests: taken, released and read here. ``policy.cluster.claims`` has the rules.
 
 Each node has its claims in a file, and publishes them as a private attribute. That needs no ssh, aborts no transition,
 and goes when the node leaves the cluster. Pacemaker's scheduler and the agents know nothing of it.

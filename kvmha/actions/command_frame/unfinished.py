@@ -1,4 +1,4 @@
-"""Find the unfinished work on guests. ``policy.unfinished_work`` has its record, and what it refuses.
+"""Find the unfinished work on guests. ``policy.cluster.unfinished_work`` has its record, and what it refuses.
 
 Each command writes its mark in the transaction that the mark guards, each in a form of its own.
 Here all of them become one record. A mark that cannot be read is left to the commands that need it, which refuse.

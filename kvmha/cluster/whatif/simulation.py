@@ -31,7 +31,7 @@ MAX_NODES = 4
 """The scheduler runs once for each node: with many nodes that takes minutes."""
 
 DISKLESS_SCORE = "10"
-"""The promotion score of a replica that lost its own disk and reaches its peer's (policy/promotion: Scores.remote)."""
+"""The promotion score of a replica that lost its own disk and reaches its peer's (``Scores.remote``)."""
 
 UNDISTURBING = ("", "reload", "reload-agent")
 """Actions in the scheduler's summary that interrupt no service."""

@@ -51,7 +51,7 @@ class GuestOverview(Record):
     waiting: tuple[str, ...] = ()
     """What differs while it runs, and holds from its next start on."""
     run_state: RunState | Literal[""] = ""
-    """What it does, in a word of policy.run_state: a guest whose ``state`` is running may be paused, or lost."""
+    """What it does, in a word of policy.guests.run_state: a guest whose ``state`` is running may be paused, or lost."""
     remark: str = ""
 
 

@@ -19,7 +19,7 @@ class Redundancy(Record):
 
     resource: str
     level: HealthLevel
-    """As in policy.replica: ``well``, ``reduced`` or ``failed``."""
+    """As in policy.drbd.replica: ``well``, ``reduced`` or ``failed``."""
     copies: int
     """Current ones that are seen from here, this node's own included."""
     wanted: int

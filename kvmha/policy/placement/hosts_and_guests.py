@@ -13,7 +13,7 @@ from kvmha.record import Record
 
 BASE_MIB = 160
 """What QEMU takes beside its guest's memory for its own code, heap and devices: an estimate on the high side, for a
-plan has to hold. What a start is refused for (policy/start_checks) is one on the low side."""
+plan has to hold. What a start is refused for (policy/guests/start_checks) is one on the low side."""
 
 PAGE_TABLES_SHARE = 128
 """The part of the guest's memory that comes on top for page tables, vhost and migration buffers."""

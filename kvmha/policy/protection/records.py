@@ -80,7 +80,7 @@ class GuestProtection(Record):
     wait: str = ""
     """How much of that time it waits for which guests of its field ``after``."""
     run_state: RunState | Literal[""] = ""
-    """What it does, in a word of policy.run_state: a guest whose ``state`` is running may be paused, or frozen."""
+    """What it does, in a word of ``run_state``: a guest whose ``state`` is running may be paused, or frozen."""
     remark: str = ""
     """Why that is its run state, or what else its monitor says."""
     is_managed: bool = True

@@ -15,7 +15,7 @@ Besides, the monitor finishes what other processes have left. Each of them leave
 name: for a held role, for two primaries, for a constraint of the fence-peer handler, and for a split brain.
 
 Invariant: monitor and stop ask the kernel and need no configuration file; "not running" and a successful stop mean that
-the kernel has no such resource. No replica is promoted while a peer may hold newer data (policy.promotion). The
+the kernel has no such resource. No replica is promoted while a peer may hold newer data (policy.drbd.promotion). The
 promotion score follows the state, and never changes the result of an action.
 """
 

@@ -11,7 +11,7 @@ If its time is up first, the I/O stays suspended, and a monitor goes on with the
 
 Invariant: DRBD is told that the peer is fenced only if the peer is powered off, or itself has the constraint that keeps
 it from promotion, or has no disk. Until then the I/O stays suspended, and the handler ends in its time. What it does
-about the peer is the table in policy.peer_fencing.
+about the peer is the table in policy.drbd.peer_fencing.
 
 DRBD 8.4 calls ``unfence-peer`` on the node that fenced and ``after-resync-target`` on the one that was behind (seen
 with 8.4.11); DRBD 9 calls ``unfence-peer``, and nothing when a peer without a disk is back (seen with 9.2.16). One

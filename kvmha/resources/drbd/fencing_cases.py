@@ -1,4 +1,4 @@
-"""Gather what the table of policy.peer_fencing needs, in one look at the cluster for all replicas that miss a peer."""
+"""Gather what the table of ``peer_fencing`` needs, in one look at the cluster for all replicas that miss a peer."""
 
 from __future__ import annotations
 

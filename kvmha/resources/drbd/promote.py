@@ -42,7 +42,7 @@ def promote_replica(agent: Agent, *, source: str = "", patience_s: float = 0.0) 
 
 
 class Promotion:
-    """Carries out the acts of the table in policy.promotion_steps."""
+    """Carries out the acts of the table in policy.drbd.promotion_steps."""
 
     def __init__(self, agent: Agent, progress: PromotionProgress) -> None:
         self._agent = agent

@@ -17,8 +17,9 @@ from tests.sim.system_calls import CHECKOUT, current, outside
 
 MAKE_A_HOST = (
     "ocf.agent", "alert.power_on", "alert.pacemaker_alert", "resources.virtual_domain.firmware_copy",
-    "resources.virtual_domain.after_migration", "resources.virtual_domain.start_wait", "resources.drbd.before_resync",
-    "alert.after_fencing", "resources.drbd.fence_peer", "resources.drbd.split_brain_mark",
+    "resources.virtual_domain.migration.after_migration", "resources.virtual_domain.starting.start_wait",
+    "resources.drbd.before_resync", "alert.after_fencing",
+    "resources.drbd.fence_peer", "resources.drbd.split_brain_mark",
     "resources.virtual_domain.libvirt_hook", "nodes.fencing_request", "resources.drbd.before_stop",
     "alert.frozen_guest", "features.reconcile.has_work",
 )  # fmt: skip

@@ -1,4 +1,4 @@
-"""The records of where each guest's disks are (policy/disk_places), in a configuration."""
+"""The records of where each guest's disks are (policy/disks/disk_places), in a configuration."""
 
 from __future__ import annotations
 
