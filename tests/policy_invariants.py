@@ -240,7 +240,7 @@ def check_loss_plans(cluster: PlacementCluster, plan: LossPlan) -> None:
             raise AssertionError(f"{guest} may not run on {host}")
         if kept_apart[guest] & bins.guests[host]:
             raise AssertionError(f"{guest} is not kept apart on {host}")
-        if any(bins.left[host].get(kind, 0) < 0 for kind in bins.claims[guest] or {}) or bins.unknown[host]:
+        if any(bins.left[host].get(kind, 0) < 0 for kind in bins.usages[guest] or {}) or bins.unknown[host]:
             raise AssertionError(f"{host} got more than it has")
 
 

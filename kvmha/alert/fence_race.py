@@ -38,7 +38,7 @@ ANSWERED_HEAD_START_S = 90.0
 """From the last silence of the devices, behind a switch that has kept the carrier."""
 
 AGENT_POLL_S = 0.1
-"""An agent needs longer to start, to ask for the power's state, and to send its order."""
+"""An agent needs longer to start, to ask for the power's state, and to send its command."""
 
 POLL_S = 5.0
 

@@ -105,7 +105,7 @@ class MigrationPrediction(Record):
     """The predicted course of a migration."""
 
     seconds: float
-    """Total, from the order to the guest running on the other side."""
+    """Total, from the request to the guest running on the other side."""
     plain_s: float
     """The same before earlier moves corrected it."""
     rounds: int

@@ -193,7 +193,7 @@ RESTIC_CACHE = File(place="/var/cache/kvmha/restic/", content="restic's cache, w
 # Until the next boot.
 STATE_FILES = File(place=f"{RUN}/", content="a folder for each kind of state of agents and timers", record=TEXT)
 STARTED_DOMAINS = File(place=f"{RUN}/VirtualDomain/", content="which resource has started which domain", record=TEXT)
-MEMORY_CLAIMS = File(place=f"{RUN}/claims/", content="the memory of guests that start", record=TEXT)
+RESERVED_MEMORY = File(place=f"{RUN}/claims/", content="the memory of guests that start", record=TEXT)
 STUCK_QEMUS = File(place=f"{RUN}/stuck-qemu/", content="guests whose QEMU does not answer")
 DUAL_PRIMARIES = File(place=f"{kvmha.DUAL_PRIMARY_MARKS}/", content="replicas that allow two primaries")
 DRBD_CACHE = File(place=f"{RUN}/drbd-cache/", content="DRBD's records, as `/var` has them")

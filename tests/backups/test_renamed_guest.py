@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.actions.backup_store import catalog, cluster_records, repository
 from kvmha.errors import UserError
-from kvmha.features.backup.renamed_guest import StoredCopies
+from kvmha.features.backup.renamed_guest import BackupArchive
 from kvmha.store import blocks
 from kvmha.tools.pacemaker.cib import own_properties
 from tests.zoo.animals import FOLDER
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.covers(
 
 def test_backups_until_the_rename_have_the_new_name_and_later_ones_are_of_another_guest(guest):
     node = guest.node
-    copies = StoredCopies(guest.node)
+    copies = BackupArchive(guest.node)
     guest.define(vda=guest.image("a.qcow2", 1, 4, 2))
     # No repository is there yet.
     assert copies.find_objections("web1", "shop") == []
@@ -56,7 +56,7 @@ def test_backups_until_the_rename_have_the_new_name_and_later_ones_are_of_anothe
 
 
 def test_the_backups_of_another_cluster_are_not_taken_from_its_guest(guest, monkeypatch):
-    copies = StoredCopies(guest.node)
+    copies = BackupArchive(guest.node)
     guest.define(vda=guest.image("a.qcow2", 1, 4, 2))
     guest.back_up()
     assert copies.find_objections("web1", "shop") == []

@@ -16,7 +16,7 @@ import pytest
 
 from kvmha.actions.sandbox import copy_boot
 from kvmha.features.backup import node_work
-from kvmha.store.files import MEMORY_CLAIMS
+from kvmha.store.files import RESERVED_MEMORY
 from kvmha.tools.linux import capacity
 from tests.backups.linux_guests import SYSTEM_MIB, after_answer_of, back_up, find_leftovers, in_background, wait_until
 from tests.zoo.animals import FOLDER
@@ -177,7 +177,7 @@ def test_copies_give_way_only_to_a_guest_that_needs_their_memory(node, place, sh
 
     def start_guest():
         wait_until(lambda: os.path.exists("/run/libvirt/qemu/web1-try.xml"))
-        node.write(f"{MEMORY_CLAIMS.path}/big", claim)
+        node.write(f"{RESERVED_MEMORY.path}/big", claim)
 
     thread = threading.Thread(target=start_guest)
     thread.start()
@@ -185,7 +185,7 @@ def test_copies_give_way_only_to_a_guest_that_needs_their_memory(node, place, sh
         done = try_guests(node, "web1 --for 5s", code)
     finally:
         thread.join()
-        node.remove(f"{MEMORY_CLAIMS.path}/big")
+        node.remove(f"{RESERVED_MEMORY.path}/big")
     assert ("web1-try: ended early: the guests of n1 need the memory" in done.err) == bool(code)
 
 

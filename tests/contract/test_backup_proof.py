@@ -23,7 +23,7 @@ from kvmha.lab import image, initramfs
 from kvmha.policy.backups.backup_plan import BackupSettings
 from kvmha.policy.backups.backup_records import ANSWERS, BOOTED, FAILED
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
-from kvmha.store.files import MEMORY_CLAIMS
+from kvmha.store.files import RESERVED_MEMORY
 from kvmha.tools.libvirt import Libvirt
 from kvmha.tools.network import dnsmasq, netns
 from tests import backup_workplace, private_libvirt
@@ -201,7 +201,7 @@ def test_nothing_is_left_of_a_proof_whose_process_was_killed(libvirt, place):
 
 def test_a_guest_ends_when_another_one_starts_on_its_node(libvirt, place, monkeypatch, tmp_path):
     back_up(place, b"")
-    relocate(monkeypatch, MEMORY_CLAIMS, str(tmp_path / "claims"))
+    relocate(monkeypatch, RESERVED_MEMORY, str(tmp_path / "claims"))
     (tmp_path / "claims").mkdir()
     create = Libvirt.create
 

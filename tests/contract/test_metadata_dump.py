@@ -33,7 +33,7 @@ def write_metadata(folder, size, parts):
     dump.write_text(metadata_dump.format_dump(size))
     run(*metadata_dump.dump_argv(MINOR, str(device))[:-1], "create-md")
     run(*metadata_dump.restore_argv(MINOR, str(device)), str(dump))
-    run(*metadata_dump.mark_argv(str(device)), given=metadata_dump.format_marks(size, parts))
+    run(*metadata_dump.mark_argv(str(device)), given=metadata_dump.format_bits(size, parts))
     return device, run(*metadata_dump.dump_argv(MINOR, str(device)))
 
 
@@ -42,7 +42,7 @@ def test_the_bitmap_marks_the_parts_with_data_and_the_replica_is_inconsistent(tm
     device, dump = write_metadata(tmp_path, size, [(MIB - 1, 2), (5 * MIB, WORD), (size - 1, 1)])
     assert f"la-size-sect {size // 512};" in dump
     assert f"# bm_offset {BITMAP_OFFSET}\n" in dump
-    assert metadata_dump.parse_marks(dump) == ((0, 2 * MIB), (5 * MIB, MIB), (8 * MIB, MIB))
+    assert metadata_dump.parse_bits(dump) == ((0, 2 * MIB), (5 * MIB, MIB), (8 * MIB, MIB))
 
     run(*metadata_dump.set_generation_argv(MINOR, str(device), GENERATION))
     (found,) = generation.parse(run(*metadata_dump.dump_argv(MINOR, str(device))[:-1], "get-gi"))
@@ -52,12 +52,12 @@ def test_the_bitmap_marks_the_parts_with_data_and_the_replica_is_inconsistent(tm
 def test_marks_on_both_sides_of_1_2_and_4_tib_are_kept(tmp_path):
     parts = (*((border * TIB - MIB, 2 * MIB) for border in (1, 2, 4)), (5 * TIB - MIB, MIB))
     _device, dump = write_metadata(tmp_path, 5 * TIB, parts)
-    assert metadata_dump.parse_marks(dump) == parts
+    assert metadata_dump.parse_bits(dump) == parts
 
 
 def test_the_dump_of_the_most_scattered_disk_can_be_read(tmp_path):
     size = 5 * TIB
     parts = [(start, 4 * KIB) for start in range(0, size, size // MOST_PARTS + 3 * MIB)]
     _device, dump = write_metadata(tmp_path, size, parts)
-    marked = metadata_dump.parse_marks(dump)
+    marked = metadata_dump.parse_bits(dump)
     assert (len(marked), byte_ranges.subtract(parts, marked)) == (len(parts), ())

@@ -11,7 +11,7 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.cluster.downtime import drill_store
-from kvmha.cluster.downtime.drill_records import DrillOrder
+from kvmha.cluster.downtime.drill_records import DrillSpec
 from kvmha.features.drill import catalogue, evaluation
 from kvmha.store.files import DRILL_CONF, DRILL_RUNNER
 from kvmha.tools import ssh
@@ -145,7 +145,7 @@ def test_a_node_tells_whether_a_drill_is_run_from_it(capsys, monkeypatch, state,
         host.lock = lambda path, timeout: None
         host.files[DRILL_RUNNER.path] = b"4711"
     if state:
-        drill_store.record_step(host, "20261124T030000-hang", state, DrillOrder(drill="hang", node="n2"), pid=4711)
+        drill_store.record_step(host, "20261124T030000-hang", state, DrillSpec(drill="hang", node="n2"), pid=4711)
     del host.commands[HELLO]
     monkeypatch.setattr("sys.stdin", io.StringIO("{}"))
     assert main(list(HELLO[1:]), host) == 0
@@ -242,7 +242,7 @@ OPEN = ("--override", "fencing", "--override", "room")
 
 def test_a_dry_run_prints_the_plan_asks_nothing_and_changes_nothing(capsys):
     host = Node()
-    drill_store.record_step(host, "d1", drill_store.STRUCK, DrillOrder(drill="link-cut", node="n3"))
+    drill_store.record_step(host, "d1", drill_store.STRUCK, DrillSpec(drill="link-cut", node="n3"))
     files = dict(host.files)
     main(["drill", "plan", *HARMFUL[:-1], "--json"], host)
     plan = json.loads(capsys.readouterr().out)

@@ -10,7 +10,7 @@ from kvmha import alert
 from kvmha.cli.main import main
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.downtime import drill_store
-from kvmha.cluster.downtime.drill_records import DrillOrder, Recovery
+from kvmha.cluster.downtime.drill_records import DrillSpec, Recovery
 from kvmha.store.files import PREDICTIONS
 from kvmha.tools.pacemaker import cib
 from tests.contract.test_recorded_status import machine, no_losses
@@ -112,7 +112,7 @@ def test_the_limits_of_the_description_that_was_applied_last_are_known_without_a
 
 def test_a_measurement_stands_beside_the_prediction_with_its_age(host, capsys):
     away = Recovery(name="web1", node="n1", started=8.0, answers=14.0, gap_s=14.1)
-    made = outcome("1", order=DrillOrder(drill="power-cut", node="n2"), recoveries=(away,), breaches=())
+    made = outcome("1", order=DrillSpec(drill="power-cut", node="n2"), recoveries=(away,), breaches=())
     drill_store.record_outcome(host, made.replace(struck_at=host.wall_clock() - 7200))
     _, web1 = entry(host, capsys)
     assert (web1["last_s"], web1["median_s"], web1["count"]) == (14.1, 14.1, 1)
@@ -126,7 +126,7 @@ def test_a_measurement_stands_beside_the_prediction_with_its_age(host, capsys):
 
 def test_what_a_guests_own_boot_could_save_is_named(host, capsys):
     away = Recovery(name="web1", node="n1", process_up=3.0, started=4.0, answers=24.0, gap_s=24.1)
-    made = outcome("1", order=DrillOrder(drill="power-cut", node="n2"), recoveries=(away,), breaches=())
+    made = outcome("1", order=DrillSpec(drill="power-cut", node="n2"), recoveries=(away,), breaches=())
     drill_store.record_outcome(host, made)
     host.files["/defs/web1.xml"] = (
         b"<domain><name>web1</name><memory unit='MiB'>256</memory><os><boot dev='network'/><boot dev='hd'/></os>"

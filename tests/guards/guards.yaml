@@ -1994,7 +1994,7 @@ stalled-backup-ends:
 restore-onto-dm-crypt:
   harm: a disk that libvirt encrypted is restored into a pool that stores it unencrypted
   file: features/restore/guest_restore.py
-  text: 'self._refuse_unencrypted(orders)'
+  text: 'self._refuse_unencrypted(requests)'
   instead: 'pass'
   tests:
     - sim/test_encrypted_storage.py::test_a_restore_is_refused_if_the_other_node_would_store_it_unencrypted
@@ -2408,7 +2408,7 @@ pull-goes-backward:
 way-back-known-base:
   harm: the way back writes differences onto a disk that was replaced, and starts the guest on it
   file: features/site/home_disks.py
-  text: 'judge_mark(before, now) in trusted or self._compare(own, old, target, disk)'
+  text: 'judge_stamp(before, now) in trusted or self._compare(own, old, target, disk)'
   instead: 'True'
   tests:
     - sim/test_sites_base.py::test_a_disk_that_has_changed_at_home_is_compared_while_the_guest_runs
@@ -2440,7 +2440,7 @@ lost-overdue-replica:
 lost-write-seen-by-peer:
   harm: a switch after a loss misses a write that only another node has counted
   file: features/site/replica_checks.py
-  text: 'if verdict != DOUBT or not any(mark.counter for mark in replica.marks.values()):'
+  text: 'if verdict != DOUBT or not any(stamp.counter for stamp in replica.marks.values()):'
   instead: 'if True:'
   tests:
     - sim/test_sites_base.py::test_after_a_loss_a_write_that_only_another_node_has_counted_is_found
@@ -2933,7 +2933,7 @@ repeated-rename:
 clone-needs-libguestfs:
   harm: a node without libguestfs makes a clone with the ssh host keys of its origin
   file: features/guests/clone.py
-  text: 'elif not order.keeps_identity and self._find_obstacle():'
+  text: 'elif not request.keeps_identity and self._find_obstacle():'
   instead: 'elif False:'
   tests:
     - sim/test_clones.py::test_without_libguestfs_a_clone_needs_keep_identity
@@ -2941,7 +2941,7 @@ clone-needs-libguestfs:
 clone-with-old-keys:
   harm: a clone runs with the ssh host keys and machine-id of its origin
   file: features/guests/clone.py
-  text: 'if HOST_KEYS in not_renewed and not self._order.keeps_identity:'
+  text: 'if HOST_KEYS in not_renewed and not self._request.keeps_identity:'
   instead: 'if False:'
   tests:
     - sim/test_clones.py::test_a_clone_whose_identity_was_not_renewed_is_never_started

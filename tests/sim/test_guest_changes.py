@@ -168,7 +168,7 @@ def test_all_that_the_cluster_has_of_a_guest_follows_its_new_name_in_one_transac
     world = with_password()
     copies = Copies()
     line = f"guest add {FILE} prefers=n2 --stopped"
-    monkeypatch.setattr(renamed_guest, "StoredCopies", lambda _host: copies)
+    monkeypatch.setattr(renamed_guest, "BackupArchive", lambda _host: copies)
     world.kvmha("n1", line, rc=0)
     assert world.kvmha("n1", line, rc=0).out.endswith("new1: unchanged, stopped\n")
     assert "new1: boots" not in world.story()

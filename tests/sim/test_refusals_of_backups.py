@@ -9,7 +9,7 @@ from kvmha.actions.guest_data import stopped_disks
 from kvmha.errors import UserError
 from kvmha.features.backup import last_backup, machine_backup, peer_backup
 from kvmha.policy.guests.guest import GuestIdentity
-from kvmha.tools.libvirt.backup import BackupOrder, GuestBackup
+from kvmha.tools.libvirt.backup import GuestBackup, JobRequest
 from tests.sim import clusters
 from tests.sim.guest_stories import virsh
 from tests.sim.guests import STOP
@@ -58,7 +58,7 @@ def begin_foreign_backup(world, name):
     def play(process):
         libvirt = GuestBackup(process.node.host, "qemu:///system", lambda: 60.0)
         guest = GuestIdentity(name=name, uuid=qemu.uuid)
-        libvirt.start_backup(guest, BackupOrder(disks=libvirt.running_disks(guest), folder="/var/tmp", prefix="other"))
+        libvirt.start_backup(guest, JobRequest(disks=libvirt.running_disks(guest), folder="/var/tmp", prefix="other"))
 
     assert world.finish(qemu.node.spawn(["virtnbdbackup"], play=play)).rc == 0
     return qemu.job

@@ -11,7 +11,7 @@ import pytest
 
 from kvmha.features.site import replica_checks, replica_files, standby
 from kvmha.features.site.this_site import open_standby
-from kvmha.policy.sites.site_switch import DiskMark
+from kvmha.policy.sites.site_switch import DiskStamp
 from kvmha.store.files import SITE_REPLICAS
 from tests.sim import clusters, invariants, sites
 from tests.sim.disk import Disk
@@ -264,14 +264,14 @@ def test_after_a_loss_a_replica_that_was_compared_lately_is_not_read():
 
 def as_device(monkeypatch, world, **fields):
     """Have the replica's disks look like devices, which the last pull has marked."""
-    mark = DiskMark(place="drbd", counter="first boot of b2", writes="8")
+    mark = DiskStamp(place="drbd", counter="first boot of b2", writes="8")
 
     def record(process):
         open_standby(process.node.host, print).update(GUEST, marks={"vda": mark, "vdb": mark})
 
     assert world.finish(world.nodes["b1"].spawn(("kvmha", "site", "pull"), play=record)).rc == 0
-    monkeypatch.setattr(standby, "read_mark", lambda _host, _disk: mark.replace(counter="first boot of b1"))
-    monkeypatch.setattr(replica_checks, "read_peer_mark", lambda _host, _peer, _disk: mark.replace(**fields))
+    monkeypatch.setattr(standby, "read_stamp", lambda _host, _disk: mark.replace(counter="first boot of b1"))
+    monkeypatch.setattr(replica_checks, "read_peer_stamp", lambda _host, _peer, _disk: mark.replace(**fields))
 
 
 def test_after_a_loss_a_device_is_not_read_if_another_node_has_seen_no_write(monkeypatch):

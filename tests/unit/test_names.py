@@ -40,3 +40,21 @@ def test_nothing_outside_of_policy_has_a_private_word_for_a_name(checkout):
                 own.add(node.id)
         names |= {f"{path.name}: {name}" for name in own if re.search("said|picture|upkeep|anew", name.lower())}
     assert sorted(names) == []
+
+
+def test_five_words_have_one_meaning_each(checkout):
+    """Add a name here only if it has the meaning that the table "Words" gives."""
+    allowed = (
+        r"(boot_|disk_|guest_|resync_|start_)order|start_orders|(Card)?Order"
+        r"|claims|guest_claim|Claim|NodeClaims"
+        r"|holds|shutdown_hold|(Cib)?Hold"
+        r"|(held|split_brain)_mark|history_marks"
+        r"|copy_(boot|group|lines|network|watch)|Copy(Group|Watch)|GuestCopy"
+        r"|(clone|disk|firmware)_copy\w*|((definition|firmware|home|node|own)_)?copies|virt_copy_in"
+        r"|DiskCopy\w*|NodeCopy|LocalCopies|Copy(Result|Cancelled)"
+    )
+    word = r"(^|_|(?=[A-Z]))(?i:orders?|claims?|holds?|marks?|copy|copies)(?![a-z])"
+    names = set()
+    for path in (checkout / "kvmha").rglob("*.py"):
+        names |= {path.stem, *re.findall(r"(?m)^ *class (\w+)[(:]", path.read_text())}
+    assert sorted(name for name in names if re.search(word, name) and not re.fullmatch(allowed, name)) == []

@@ -17,8 +17,8 @@ from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy.disks.pool_users import list_names
 from kvmha.policy.disks.pools import FIRST_MINOR, PoolDisk, belongs_to
-from kvmha.policy.guests import guest_claims
-from kvmha.policy.guests.guest_claims import BELOW_DISK, READ_DISK, REMEDIES, SAME_DISK, SHARES, WRITES, Claim, Conflict
+from kvmha.policy.guests import guest_uses
+from kvmha.policy.guests.guest_uses import BELOW_DISK, READ_DISK, REMEDIES, SAME_DISK, SHARES, WRITES, Conflict, Use
 from kvmha.policy.hosts.node_facts import GuestDefinition
 from kvmha.remedy import about, join
 from kvmha.storage.exclusive_use import with_aliases
@@ -64,20 +64,20 @@ def _find_foreign_disks(facts: Facts, live: Cib) -> Iterator[str]:
     definitions = {each.path: each for node in facts.nodes for each in node.definitions or ()}
     for guest in facts.guests:
         own = definitions.get(definition_path(guest.resource.params), GuestDefinition(path=""))
-        for claim in own.claims:
-            disk = next(filter(None, map(by_key.get, claim.keys)), None)
-            number = claim.label.removeprefix("/dev/drbd")
+        for used in own.claims:
+            disk = next(filter(None, map(by_key.get, used.keys)), None)
+            number = used.label.removeprefix("/dev/drbd")
             if disk is None:
                 # A device that is there has a second key: it is a resource that was set up by hand.
-                if number.isdecimal() and int(number) in given and claim.keys == (f"/dev/drbd{number}",):
-                    yield about(guest.id, f"{claim.label} was a disk of a pool, and is deleted ({REMEDY})")
-            elif not belongs_to(disk, guest.id, own.uuid) and (claim.use != SHARES or disk.unused_since):
+                if number.isdecimal() and int(number) in given and used.keys == (f"/dev/drbd{number}",):
+                    yield about(guest.id, f"{used.label} was a disk of a pool, and is deleted ({REMEDY})")
+            elif not belongs_to(disk, guest.id, own.uuid) and (used.use != SHARES or disk.unused_since):
                 owner = disk.guest if disk.guest != guest.id else "another guest of that name"
                 yield about(guest.id, f"{disk.source} is {disk.name}, with the data of {owner} ({REMEDY})")
 
 
 def _list_keys(disk: PoolDisk) -> tuple[str, ...]:
-    """Return the keys by which claims name a disk of a pool."""
+    """Return the keys by which uses name a disk of a pool."""
     if disk.kind == "rbd":
         return (f"rbd {disk.source}",)
     return (*map(posixpath.normpath, list_names(disk)), *([f"device drbd{disk.minor}"] if disk.kind == "drbd" else []))
@@ -86,12 +86,10 @@ def _list_keys(disk: PoolDisk) -> tuple[str, ...]:
 def find_users(host: Host, text: str, path: str) -> Iterator[str]:
     """Yield the guests of a configuration that have a file or device, or stand on it, under any name."""
     facts = _gather_facts(host, text)
-    own = {"": tuple(with_aliases(host, Claim(use=WRITES, label=path, keys=(path,))))}
-    claims = {each.path: each.claims for node in facts.nodes for each in node.definitions or ()}
+    own = {"": tuple(with_aliases(host, Use(use=WRITES, label=path, keys=(path,))))}
+    uses = {each.path: each.claims for node in facts.nodes for each in node.definitions or ()}
     for guest in facts.guests:
-        conflicts = guest_claims.find_conflicts(
-            {**own, guest.id: claims.get(definition_path(guest.resource.params), ())}
-        )
+        conflicts = guest_uses.find_conflicts({**own, guest.id: uses.get(definition_path(guest.resource.params), ())})
         if any("" in (conflict.guest, conflict.other) for conflict in conflicts):
             yield guest.id
 

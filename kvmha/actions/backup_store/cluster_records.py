@@ -114,7 +114,7 @@ def only_creator(host: Host) -> Iterator[None]:
     """
     # The note of another node is void after CREATION_LIMIT_S.
     for _ in host.poll(float("inf"), CREATION_INTERVAL_S):
-        if claim_task(host, CREATING, CREATION_LIMIT_S):
+        if take_task(host, CREATING, CREATION_LIMIT_S):
             break
     try:
         yield
@@ -122,7 +122,7 @@ def only_creator(host: Host) -> Iterator[None]:
         release_task(host, CREATING)
 
 
-def claim_task(host: Host, what: str, limit_s: float) -> bool:
+def take_task(host: Host, what: str, limit_s: float) -> bool:
     """Have the cluster note that this node does something alone; return False if another one does.
 
     The note is void after ``limit_s`` seconds. Raises CommandError.

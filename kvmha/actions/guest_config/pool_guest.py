@@ -1,8 +1,8 @@
 """A guest that is being made on new disks of pools, by ``guest create``, ``guest clone`` or a restore.
 
 Invariant: the records of its disks are all that the command needs to continue, so it continues on any node. A disk
-that may be half written is made again, as only a new disk is known to be zeros. They also keep the order, so
-that an import of last week's source is not taken for the one that is asked for today.
+that may be half written is made again, as only a new disk is known to be zeros. They also keep digests of the
+request, so that an import of last week's source is not taken for the one that is asked for today.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ FILLED = "filled:"
 """What the origin of a disk begins with that only waits for its guest to be added; a digest of the command follows."""
 
 
-class DiskOrder(Record):
+class DiskRequest(Record):
     """A disk that a new guest needs."""
 
     target: str
@@ -87,9 +87,9 @@ class PoolGuest:
         self._work = work
         self._arguments = sorted(arguments)
         self._fields = fields
-        self._orders: Sequence[DiskOrder] = ()
+        self._requests: Sequence[DiskRequest] = ()
         self._filled = FILLED + _digest(self._arguments)
-        self._source = self._order = ""
+        self._source = self._digests = ""
         self._admitted: object = None
         self.disks: tuple[PoolDisk, ...] = ()
         self._open_pools()
@@ -115,10 +115,10 @@ class PoolGuest:
         ``stamp`` is another one once the source has changed, and empty if that cannot be told.
         """
         self._source = source
-        self._order = f"{_digest((*self._arguments, *sorted(options)))}:{_digest([stamp]) if stamp else ''}"
+        self._digests = f"{_digest((*self._arguments, *sorted(options)))}:{_digest([stamp]) if stamp else ''}"
 
-    def _find_ordered_disk(self) -> PoolDisk | None:
-        """Return a disk that keeps the order of the existing guest; one that was added or moved keeps none."""
+    def _find_first_disk(self) -> PoolDisk | None:
+        """Return a disk that was made with the guest: only its record has the digests of that request."""
         live = self.store.live
         domain = change.find_guest(live.records, self.name).params.get("domain", "")
         kept = change.read_definitions(live.root).get(domain)
@@ -126,12 +126,12 @@ class PoolGuest:
         return next(disks, None)
 
     def _has_other_arguments(self, disk: PoolDisk | None) -> bool:
-        return disk is not None and disk.order.partition(":")[0] != self._order.partition(":")[0]
+        return disk is not None and disk.order.partition(":")[0] != self._digests.partition(":")[0]
 
     def _describe_source_change(self, disk: PoolDisk | None) -> str:
         """Return that the source has changed since the disk was made, or may have; nothing if it is the same."""
         stamp = disk.order.partition(":")[2] if disk else ""
-        now = self._order.partition(":")[2]
+        now = self._digests.partition(":")[2]
         if not (stamp and now):
             return f"{self._source} may have changed since"
         return f"{self._source} has changed since" if stamp != now else ""
@@ -140,12 +140,12 @@ class PoolGuest:
         since = f" since {dates.format_local(disk.made_at, dates.MINUTE)}" if disk else ""
         raise UserError(about(self.name, f"exists already{since}, and {problem}"), _advise_removal(self.name))
 
-    def refuse_other_order(self, *, trusts_unknown: bool = False, other: str = "with other arguments") -> None:
-        """Refuse a guest that is there already, unless the same order has made it from the source as it is now.
+    def refuse_other_request(self, *, trusts_unknown: bool = False, other: str = "with other arguments") -> None:
+        """Refuse a guest that is there already, unless the same request has made it from the source as it is now.
 
         With ``trusts_unknown`` it may be on disks that do not tell, as after a move.
         """
-        disk = self._find_ordered_disk()
+        disk = self._find_first_disk()
         if disk is None and trusts_unknown:
             return
         if self._has_other_arguments(disk):
@@ -165,7 +165,7 @@ class PoolGuest:
         if not is_known or self.store.live.records.resource(self.name) is None:
             refuse_known_guest(self.host, self.store.live.document, self.name)
             return None
-        disk = self._find_ordered_disk()
+        disk = self._find_first_disk()
         if not self._has_other_arguments(disk):
             source_change = self._describe_source_change(disk) if disk else ""
         elif has_seed_as_options:
@@ -183,15 +183,15 @@ class PoolGuest:
         self.operation.end(bool(reason))
         return Addition(guest=self.name, result="unchanged", node=node, error=reason)
 
-    def plan(self, orders: Sequence[DiskOrder]) -> None:
+    def plan(self, requests: Sequence[DiskRequest]) -> None:
         """Choose the disks: new ones, or those of an earlier run."""
-        self._orders = orders
+        self._requests = requests
         unfinished = self.pools.find_unfinished(self.name, self._work)
         is_filled = any((disk.state, disk.origin) == (MADE, self._filled) for disk in unfinished)
         disks = []
         needed = dict[str, int]()
-        for order in orders:
-            storage = self.pools.storage(order.pool)
+        for new in requests:
+            storage = self.pools.storage(new.pool)
             pool = storage.pool.name
             here = self.pools.access.here
             if here not in storage.nodes:
@@ -199,11 +199,11 @@ class PoolGuest:
                 raise UserError(
                     about(self.name, f"pool {pool} is on {', '.join(storage.nodes)}, not on {here}"), remedy
                 )
-            needed[pool] = needed.get(pool, 0) + order.needed
-            origin = self._filled if is_filled else order.origin
+            needed[pool] = needed.get(pool, 0) + new.needed
+            origin = self._filled if is_filled else new.origin
             disks.append(
                 self.pools.plan(
-                    self.name, order.target, order.size, work=self._work, pool=pool, origin=origin, needed=needed[pool]
+                    self.name, new.target, new.size, work=self._work, pool=pool, origin=origin, needed=needed[pool]
                 )
             )
         self.disks = tuple(disks)
@@ -280,7 +280,7 @@ class PoolGuest:
                 self.store.live.edit(functools.partial(self._give_up, disk))
         if is_changed and not self.is_filled:
             self.read_cluster()
-            self.plan(self._orders)
+            self.plan(self._requests)
         self.disks = tuple(self.pools.reserve(disk) for disk in self.disks)
         # Without their records the disks would stay for ever.
         safety.confirm_majority(self.host)
@@ -312,9 +312,9 @@ class PoolGuest:
         self.read_cluster()
 
         def hand_over(root: Element) -> None:
-            for disk, order in zip(self.disks, self._orders):
+            for disk, new in zip(self.disks, self._requests):
                 self.pools.hand_over(root, disk)
-                self.pools.edit(root, disk, origin=order.origin, order=self._order)
+                self.pools.edit(root, disk, origin=new.origin, order=self._digests)
 
         planned = self._plan_addition(xml, self._fields).replace(also=(hand_over, *also))
         is_admitted = self._admitted == (self._without_disks(xml), self._fields, self.store.describe_load())

@@ -1,4 +1,4 @@
-"""Shut a guest down on a person's order, before the cluster is told to stop it.
+"""Shut a guest down on a person's request, before the cluster is told to stop it.
 
 Pacemaker's stop cannot give up: it ends the guest within its timeout, or the node is fenced. So the guest is asked
 first, while the cluster still runs and protects it. Its QEMU stays, paused, and the stop then ends an empty machine.

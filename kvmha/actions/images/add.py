@@ -28,8 +28,8 @@ from kvmha.remedy import about
 ImageResult = Literal["added", "copied", "unchanged", "removed"]
 
 
-class ImageOrder(Record):
-    """An image that is to be added."""
+class ImageRequest(Record):
+    """A request to add an image."""
 
     source: str
     """A file, a URL, or STDIN."""
@@ -50,53 +50,53 @@ class ImageChange(Record):
     """added, copied (to nodes that lacked it), unchanged or removed."""
 
 
-def add_image(host: Host, order: ImageOrder, options: ChangeOptions) -> ImageChange:
+def add_image(host: Host, request: ImageRequest, options: ChangeOptions) -> ImageChange:
     """Add an image, or complete its copies. Raises UserError, CommandError."""
-    order = _complete(order)
-    with claim_guests(host, options, details=f"{order.name} from {sources.describe(order.source)}") as frame:
-        return _Addition(*frame, order).run()
+    request = _complete(request)
+    with claim_guests(host, options, details=f"{request.name} from {sources.describe(request.source)}") as frame:
+        return _Addition(*frame, request).run()
 
 
-def _complete(order: ImageOrder) -> ImageOrder:
-    """Return an order with its name. Raises UserError."""
-    name = order.name or ("" if order.source == sources.STDIN else sources.suggest_name(order.source))
+def _complete(request: ImageRequest) -> ImageRequest:
+    """Return the request with a name for the image. Raises UserError."""
+    name = request.name or ("" if request.source == sources.STDIN else sources.suggest_name(request.source))
     if not name:
-        raise UserError(about(sources.describe(order.source), "the image needs a name (give one with --name)"))
+        raise UserError(about(sources.describe(request.source), "the image needs a name (give one with --name)"))
     if not catalog.NAME.fullmatch(name):
         expected = "up to 160 letters, digits, and . _ + -, with a letter or digit first, such as debian-13.iso"
         raise UserError(f'--name: not valid: "{name}" (expected {expected})')
-    if order.size < 0:
-        raise UserError(f"--size: not valid: {order.size} (expected the number of bytes)")
-    return order.replace(name=name)
+    if request.size < 0:
+        raise UserError(f"--size: not valid: {request.size} (expected the number of bytes)")
+    return request.replace(name=name)
 
 
 class _Addition:
     """One run of the command."""
 
-    def __init__(self, operation: Operation, store: GuestStore, order: ImageOrder) -> None:
+    def __init__(self, operation: Operation, store: GuestStore, request: ImageRequest) -> None:
         self._operation = operation
         self._store = store
         self._host = store.host
-        self._order = order
+        self._request = request
         self._access = store.live.access
-        self._label = sources.describe(order.source)
+        self._label = sources.describe(request.source)
         self._report = store.options.report
-        self._known = catalog.read(store.live.records).get(order.name)
+        self._known = catalog.read(store.live.records).get(request.name)
 
     def run(self) -> ImageChange:
         """Check, and add unless this is a dry run."""
-        order = self._order
+        request = self._request
         known = self._known
         answers = self._query_nodes()
         self._store.refuse(
             [f"{node}: cannot get the image: {each.error}" for node, each in answers.items() if each.error]
         )
-        is_file = order.source != sources.STDIN and not sources.URL.match(order.source) and self._is_regular()
+        is_file = request.source != sources.STDIN and not sources.URL.match(request.source) and self._is_regular()
         image = self._read_file() if is_file and (known or self._operation.is_dry_run) else None
-        if sha256 := image.sha256 if image else self._ordered_sha256:
+        if sha256 := image.sha256 if image else self._expected_sha256:
             catalog.refuse_other(known, sha256)
         # Who sends an image expects it to be read.
-        if known and sha256 and order.source != sources.STDIN and any(each.has(known) for each in answers.values()):
+        if known and sha256 and request.source != sources.STDIN and any(each.has(known) for each in answers.values()):
             image = known
         else:
             image = self._receive(answers, image)
@@ -110,22 +110,22 @@ class _Addition:
 
     @property
     def _subject(self) -> str:
-        return f"{self._order.name}: {self._label}"
+        return f"{self._request.name}: {self._label}"
 
     @property
-    def _ordered_sha256(self) -> str:
-        """The digest that the image itself has to have; empty if the order tells none."""
-        checksum = self._order.checksum
-        may_be_packed = self._order.source == sources.STDIN or sources.is_named_packed(self._order.source)
+    def _expected_sha256(self) -> str:
+        """The digest that the image itself has to have; empty if the request has none."""
+        checksum = self._request.checksum
+        may_be_packed = self._request.source == sources.STDIN or sources.is_named_packed(self._request.source)
         return checksum.digits if checksum and checksum.algorithm == "sha256" and not may_be_packed else ""
 
     def _await(self, source: Source) -> downloads.Arrival:
-        checksum = self._order.checksum
+        checksum = self._request.checksum
         return downloads.Arrival(source.chunks, checksum.algorithm if checksum else "sha256")
 
     def _is_regular(self) -> bool:
         """Tell whether the source is a file that can be read twice."""
-        return self._host.exists(self._order.source) and self._host.kind(self._order.source) == "file"
+        return self._host.exists(self._request.source) and self._host.kind(self._request.source) == "file"
 
     def _query_nodes(self) -> dict[str, NodeImages]:
         return node_copies.query(self._access, self._store.live.records, self._store.live.list_online())
@@ -134,26 +134,26 @@ class _Addition:
         """Return the image that the source is, without a copy. Of a compressed one the kind is not known."""
         digest = hashlib.sha256()
         size = 0
-        with sources.open_source(self._host, self._order.source) as source:
+        with sources.open_source(self._host, self._request.source) as source:
             arrival = self._await(source)
             for chunk in arrival.unpack(self._subject):
                 digest.update(chunk)
                 size += len(chunk)
-        self._refuse_other_bytes(arrival, self._order.size)
+        self._refuse_other_bytes(arrival, self._request.size)
         if arrival.is_packed:
-            return Image(name=self._order.name, kind="", size=size, sha256=digest.hexdigest())
-        return self._check(self._order.source, size, digest.hexdigest())
+            return Image(name=self._request.name, kind="", size=size, sha256=digest.hexdigest())
+        return self._check(self._request.source, size, digest.hexdigest())
 
     def _receive(self, answers: Mapping[str, NodeImages], read: Image | None) -> Image:
         """Write the image on this node, and list it."""
         host = self._host
-        order = self._order
-        name = self._order.name
-        with sources.open_source(host, order.source) as source:
-            size = order.size or source.size
+        request = self._request
+        name = self._request.name
+        with sources.open_source(host, request.source) as source:
+            size = request.size or source.size
             if self._operation.is_dry_run:
                 self._refuse_no_room(answers, size)
-                return read or Image(name=name, kind="", size=size, sha256=self._ordered_sha256)
+                return read or Image(name=name, kind="", size=size, sha256=self._expected_sha256)
             with own_copies.hold(host, name):
                 self._refuse_no_room(answers, size)
                 self._report(f"{name}: reading {self._label}")
@@ -180,11 +180,11 @@ class _Addition:
         for node, answer in answers.items():
             needs_room = answer.has_libvirt and not answer.error and not (self._known and answer.has(self._known))
             if needs_room and size > answer.room:
-                raise own_copies.no_room_error(self._order.name, node, size, answer.room)
+                raise own_copies.no_room_error(self._request.name, node, size, answer.room)
 
     def _refuse_other_bytes(self, arrival: downloads.Arrival, announced: int) -> None:
-        """Raise UserError unless what has arrived is what was ordered."""
-        checksum = self._order.checksum
+        """Raise UserError unless what has arrived is what was requested."""
+        checksum = self._request.checksum
         if announced not in (0, arrival.size):
             raise UserError(f"{self._subject} has {arrival.size} bytes (expected {announced}; send or fetch it again)")
         if checksum and checksum.digits != arrival.digits:
@@ -194,23 +194,23 @@ class _Addition:
     def _check(self, path: str, size: int, sha256: str) -> Image:
         """Return the image that a file is. Raises UserError if it is not whole, or no image."""
         host = self._host
-        order = self._order
+        request = self._request
         subject = self._subject
         head = host.read_bytes(path, formats.HEAD_BYTES)
         kind = catalog.ISO if formats.is_iso(head) else catalog.DISK
-        if kind == catalog.ISO and not order.checksum and size < (whole := formats.parse_iso_size(head)):
+        if kind == catalog.ISO and not request.checksum and size < (whole := formats.parse_iso_size(head)):
             raise UserError(f"{subject} is truncated after {size} of {whole} bytes (fetch it again)")
         if kind == catalog.DISK:
             formats.read_disk_image(host, path, head, subject, expected="qcow2, raw or an ISO image")
         author = self._store.options.author
         return Image(
-            name=order.name,
+            name=request.name,
             kind=kind,
             size=size,
             sha256=sha256,
             added_at=author.at,
             added_by=author.name,
-            made_for=order.made_for,
+            made_for=request.made_for,
         )
 
     def _spread(self, image: Image) -> dict[str, NodeImages]:

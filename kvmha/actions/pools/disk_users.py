@@ -17,9 +17,9 @@ from kvmha.nodes.calls import Call, Nothing
 from kvmha.policy.disks import pool_users
 from kvmha.policy.disks.pool_users import DiskUsers, NodeUsers
 from kvmha.policy.disks.pools import KEPT_S, PoolDisk
-from kvmha.policy.guests.guest_claims import STANDS_ON, WRITES, Claim
+from kvmha.policy.guests.guest_uses import STANDS_ON, WRITES, Use
 from kvmha.storage.disks import find_disks, read_chain
-from kvmha.storage.exclusive_use import read_claims, with_aliases
+from kvmha.storage.exclusive_use import read_uses, with_aliases
 from kvmha.tools.domain.disks import Disk
 from kvmha.tools.pacemaker.cib import Cib, Document, guest_definitions, pool_disks, site_records
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError
@@ -139,10 +139,10 @@ class _Search:
             disk.name: {
                 key
                 for name in pool_users.list_names(disk)
-                for claim in with_aliases(self.host, Claim(use=WRITES, label=name, keys=(name,)))
+                for used in with_aliases(self.host, Use(use=WRITES, label=name, keys=(name,)))
                 # All volumes of a thin pool stand on the same devices.
-                if claim.use != STANDS_ON
-                for key in claim.keys
+                if used.use != STANDS_ON
+                for key in used.keys
             }
             for disk in self.disks
         }
@@ -164,7 +164,7 @@ class _Search:
         self._add_text(user, xml)
         try:
             disks = find_disks(self.host, xml)
-            keys = {key for claim in read_claims(self.host, xml) for key in claim.keys}
+            keys = {key for used in read_uses(self.host, xml) for key in used.keys}
         except ValueError as error:
             self.errors.append(f"{user}: its definition cannot be read: {error}")
             return

@@ -65,8 +65,8 @@ def _mark_parts(new: DrbdNode, disk: PoolDisk, metadata: str, size: int, used: R
     script = ("sh", "-c", RESTORE, METADATA_DUMPS.path + disk.name)
     restore = metadata_dump.restore_argv(disk.minor, metadata)
     new.host.run(*script, *restore, given=metadata_dump.format_dump(size), timeout=TIMEOUT_S)
-    new.host.run(*metadata_dump.mark_argv(metadata), given=metadata_dump.format_marks(size, used), timeout=TIMEOUT_S)
-    marked = metadata_dump.parse_marks(new.run(*metadata_dump.dump_argv(disk.minor, metadata), timeout=TIMEOUT_S))
+    new.host.run(*metadata_dump.mark_argv(metadata), given=metadata_dump.format_bits(size, used), timeout=TIMEOUT_S)
+    marked = metadata_dump.parse_bits(new.run(*metadata_dump.dump_argv(disk.minor, metadata), timeout=TIMEOUT_S))
     return not byte_ranges.subtract(used, marked)
 
 

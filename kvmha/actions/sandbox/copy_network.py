@@ -87,13 +87,13 @@ class ProofNetwork:
         for guest, port in self._ports.items():
             service, own = (str(address.ip) for address in self._addresses[guest])
             port.probe(own)
-            claim = port.hear(own, HEAR_S)
-            if claim is not None and claim.who != BRIDGE_MAC:
+            owner = port.hear(own, HEAR_S)
+            if owner is not None and owner.who != BRIDGE_MAC:
                 self._taken.add(own)
                 self._addresses[guest] = choose_addresses(service, self._of_node, self._taken)
                 self._run_ip("-4", "address", "flush", "dev", BRIDGE)
                 self._add_addresses()
-                port.hand_back(own, claim)
+                port.hand_back(own, owner)
 
     def set_up(self, copies: Sequence[GuestCopy]) -> None:
         """Make the bridge, and what the questions need. Raises CommandError."""

@@ -16,7 +16,7 @@ from kvmha.nodes import own_name
 from kvmha.policy.backups import backup_plan
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.guests.guest import GuestIdentity
-from kvmha.store.files import MEMORY_CLAIMS
+from kvmha.store.files import RESERVED_MEMORY
 from kvmha.tools.linux import capacity
 from kvmha.tools.nbd import nbdkit
 from kvmha.tools.pacemaker.cib import holds
@@ -104,22 +104,22 @@ class CopyWatch:
     def _find_need(self) -> str:
         """Return who needs the copies' memory: a start and a migration count it as free."""
         host = self._host
-        promised_kib = qemu_memory.untouched_kib(host, qemu_process.find_all_processes(host)) + self._read_claimed_kib()
+        promised_kib = qemu_memory.untouched_kib(host, qemu_process.find_all_processes(host)) + self._sum_reserved_kib()
         if capacity.available_kib() < max(promised_kib, RESERVE_KIB):
             return f"the guests of {host.name()} need the memory"
         return ""
 
-    def _read_claimed_kib(self) -> int:
+    def _sum_reserved_kib(self) -> int:
         """Return the ordinary memory of the guests that agents are about to start."""
         host = self._host
-        claimed_kib = 0
-        for name in MEMORY_CLAIMS.list_entries(host):
+        reserved_kib = 0
+        for name in RESERVED_MEMORY.list_entries(host):
             with contextlib.suppress(OSError, KeyError, ValueError):
-                rows = dict(line.split("=", 1) for line in host.read(f"{MEMORY_CLAIMS.path}/{name}").splitlines())
+                rows = dict(line.split("=", 1) for line in host.read(f"{RESERVED_MEMORY.path}/{name}").splitlines())
                 guest = GuestIdentity(name=rows["name"], uuid=rows["uuid"])
                 if host.cmdline(int(rows["pid"])) and not qemu_process.find_processes(host, guest):
-                    claimed_kib += int(rows["0"])
-        return claimed_kib
+                    reserved_kib += int(rows["0"])
+        return reserved_kib
 
 
 class ProofWatch(CopyWatch):
@@ -132,7 +132,7 @@ class ProofWatch(CopyWatch):
         self._threads.append(threading.Thread(target=self._run, args=(self._find_reason_in_cluster,), daemon=True))
         self._configured_at = self._read_change()
         self._next = host.now() + CLUSTER_INTERVAL_S
-        self._claims = self._read_claims()
+        self._reserved = self._read_reserved()
         self._guests = self._find_guests()
 
     def __enter__(self) -> CopyWatch:
@@ -146,7 +146,7 @@ class ProofWatch(CopyWatch):
             raise ProofInterruptedError(self._subject, self._reason)
 
     def _find_need(self) -> str:
-        if self._read_claims().items() - self._claims.items():
+        if self._read_reserved().items() - self._reserved.items():
             return "a guest of the cluster starts on this node"
         if self._find_guests() - self._guests:
             return "another guest has started on this node, or moves to it"
@@ -184,9 +184,9 @@ class ProofWatch(CopyWatch):
         """Return the QEMU processes of this node that do not prove a backup."""
         return set(qemu_process.find_guests_and_proofs(self._host)[0])
 
-    def _read_claims(self) -> dict[str, float]:
-        claims = {}
-        for name in MEMORY_CLAIMS.list_entries(self._host):
+    def _read_reserved(self) -> dict[str, float]:
+        reserved = {}
+        for name in RESERVED_MEMORY.list_entries(self._host):
             with contextlib.suppress(OSError):
-                claims[name] = self._host.changed_at(f"{MEMORY_CLAIMS.path}/{name}")
-        return claims
+                reserved[name] = self._host.changed_at(f"{RESERVED_MEMORY.path}/{name}")
+        return reserved

@@ -77,7 +77,7 @@ def restore_one(args: argparse.Namespace, host: Host, restic: Restic, backup: Ba
     """Add the guest of a backup to the cluster, as itself or as a second guest."""
     name = args.guest if args.new is None else args.new
     report = start_report(args)
-    order = guest_restore.parse_order(
+    request = guest_restore.parse_request(
         name, args.fields, new_name=args.new or "", is_stopped=args.stopped, allows_plain=args.unencrypted
     )
     stored = StoredCluster(host, restic)
@@ -91,7 +91,7 @@ def restore_one(args: argparse.Namespace, host: Host, restic: Restic, backup: Ba
     restored = guest_restore.restore_guest(
         stored,
         stored.read_for(backup, cluster_records.read_description(host)),
-        order,
+        request,
         options,
         confirm=confirm,
         say=print_progress,
@@ -105,8 +105,8 @@ def restore_one(args: argparse.Namespace, host: Host, restic: Restic, backup: Ba
 def restore_all(args: argparse.Namespace, host: Host) -> int:
     """Add all guests of the repository that the cluster lacks."""
     report = start_report(args)
-    order = guest_restore.parse_order(ALL, args.fields, is_stopped=args.stopped, allows_plain=args.unencrypted)
-    plan = ClusterRestore(_open(args, host, args.at), order, make_options(args, host, "backup restore", report))
+    request = guest_restore.parse_request(ALL, args.fields, is_stopped=args.stopped, allows_plain=args.unencrypted)
+    plan = ClusterRestore(_open(args, host, args.at), request, make_options(args, host, "backup restore", report))
     for stored in plan.missing:
         backup = stored.backup
         origin = f", by {stored.cluster}" if stored.cluster not in ("", plan.cluster) else ""

@@ -11,7 +11,7 @@ from kvmha.cli.change_options import make_options
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
 from kvmha.features.restore.restore_folder import restore_to_folder
-from kvmha.features.restore.restore_in_place import InPlaceOrder, RestoredDisks, restore_in_place
+from kvmha.features.restore.restore_in_place import InPlaceRequest, RestoredDisks, restore_in_place
 from kvmha.features.snapshots.undo_snapshot import KEPT_FOR
 from kvmha.host import Host
 from kvmha.policy.backups.stored_backups import Backup
@@ -104,9 +104,9 @@ def _overwrite(
             confirm_loss(args, f"{guest} goes back to this backup. Its present state is kept for {KEPT_FOR}.")
 
     command = _format_command(args, backup)
-    order = InPlaceOrder(disks=tuple(args.disks), verify=args.verify, command=command)
+    request = InPlaceRequest(disks=tuple(args.disks), verify=args.verify, command=command)
     restored = restore_in_place(
-        host, restic, backup, order, confirm, make_options(args, host, "backup restore", report)
+        host, restic, backup, request, confirm, make_options(args, host, "backup restore", report)
     )
     if not args.dry_run:
         for note in (*restored.notes, with_remedy("restored", advise(f"kvmha guest start {guest}", "starts it"))):

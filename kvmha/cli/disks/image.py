@@ -7,7 +7,7 @@ import json
 
 from kvmha.actions.command_frame.secret_input import read_secret
 from kvmha.actions.images import downloads, inventory, sources
-from kvmha.actions.images.add import ImageOrder, add_image
+from kvmha.actions.images.add import ImageRequest, add_image
 from kvmha.actions.images.remove import remove_image
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, print_table, start_report
@@ -23,9 +23,9 @@ def add(args: argparse.Namespace, host: Host) -> int:
     if args.url_file is not None and not sources.URL.match(source):
         raise UserError(f"--url-file: {args.url_file} has no URL (expected one line with http:// or https://)")
     checksum = None if args.checksum is None else downloads.parse_checksum("--checksum", args.checksum)
-    order = ImageOrder(source=source, name=args.name, checksum=checksum, size=args.size)
+    request = ImageRequest(source=source, name=args.name, checksum=checksum, size=args.size)
     report = start_report(args)
-    change = add_image(host, order, make_options(args, host, "image add", report))
+    change = add_image(host, request, make_options(args, host, "image add", report))
     image = change.image
     if not args.json and args.dry_run and change.result != "unchanged":
         print(f"{image.name}: would be copied to {', '.join(image.lacking)}")

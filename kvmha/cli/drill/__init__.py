@@ -10,7 +10,7 @@ import json
 import sys
 
 from kvmha.cli import output
-from kvmha.features.drill import abort, catalogue, drill_order, orphaned
+from kvmha.features.drill import abort, catalogue, drill_spec, orphaned
 from kvmha.host import Host
 from kvmha.record import plain
 
@@ -24,7 +24,7 @@ def list_drills(args: argparse.Namespace, host: Host) -> int:
         kind = "destructive" if drill.is_destructive else "harmless"
         print(f"{drill.name} {drill.aim}  ({kind})")
         print(f"    {drill.message}")
-        print(f"    expected: {drill_order.OUTCOME_TEXTS[drill.leads_to]}")
+        print(f"    expected: {drill_spec.OUTCOME_TEXTS[drill.leads_to]}")
         print(f"    reverted: {drill.undone}")
     return 0
 

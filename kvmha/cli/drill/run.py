@@ -101,14 +101,14 @@ def plan_as_json(prepared: Prepared) -> dict[str, object]:
 def plan_lines(prepared: Prepared) -> Iterator[str]:
     """Yield the plan for people."""
     drill = prepared.drill
-    order = prepared.order
-    yield f"drill {drill.name} of {order.guest or order.node}"
-    which = f" (link {order.link})" if order.link else f" (level {order.level})" if order.level else ""
+    spec = prepared.order
+    yield f"drill {drill.name} of {spec.guest or spec.node}"
+    which = f" (link {spec.link})" if spec.link else f" (level {spec.level})" if spec.level else ""
     yield f"  does: {drill.message}{which}"
     yield f"  reverted: {drill.undone}"
-    if order.hold_s:
-        yield f"  duration: {order.hold_s:g} s at most"
-    yield f"  ends: when the cluster has recovered, or after {order.limit_s:g} s"
+    if spec.hold_s:
+        yield f"  duration: {spec.hold_s:g} s at most"
+    yield f"  ends: when the cluster has recovered, or after {spec.limit_s:g} s"
     for text in prepared.inputs.expected.messages:
         yield f"  predicted: {text}"
     for fate in prepared.inputs.expected.fates:

@@ -114,10 +114,10 @@ def _print_switched(
 
 
 def _rename(args: argparse.Namespace, host: Host, options: ChangeOptions, report: ChangeReport) -> int:
-    from kvmha.features.backup.renamed_guest import StoredCopies
+    from kvmha.features.backup.renamed_guest import BackupArchive
     from kvmha.features.guests import rename
 
-    renaming = rename.rename_guest(host, args.guest, args.name, options, StoredCopies(host))
+    renaming = rename.rename_guest(host, args.guest, args.name, options, BackupArchive(host))
     _print_text(report, f"{args.guest}: {'would be ' if args.dry_run else ''}renamed to {args.name}")
     for note in renaming.notes:
         _print_text(report, f"{args.name}: {note}")

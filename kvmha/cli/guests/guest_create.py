@@ -20,7 +20,7 @@ def run_verb(args: argparse.Namespace, host: Host) -> int:
     report = start_report(args)
     options = make_options(args, host, f"guest {args.verb}", report)
     if args.verb == "clone":
-        order = clone.CloneOrder(
+        request = clone.CloneRequest(
             origin=args.origin,
             name=args.guest,
             arguments=tuple(args.fields),
@@ -28,7 +28,7 @@ def run_verb(args: argparse.Namespace, host: Host) -> int:
             keeps_identity=args.keep_identity,
             timeout_s=args.timeout * 60.0,
         )
-        made = clone.clone_guest(host, order, options)
+        made = clone.clone_guest(host, request, options)
         return _print_addition(made.addition, report, origin=args.origin, not_renewed=made.not_renewed)
     check_confirmation(args.guest, args.guest if args.confirm is None else args.confirm)
     addition, is_installing = create.create_guest(

@@ -6,7 +6,7 @@ import argparse
 
 from kvmha.cli.change_options import make_options
 from kvmha.cli.output import print_progress, start_report
-from kvmha.features.imports.guest_import import ImportOrder, import_guest
+from kvmha.features.imports.guest_import import ImportRequest, import_guest
 from kvmha.host import Host
 from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
@@ -18,14 +18,14 @@ def run(args: argparse.Namespace, host: Host) -> int:
     """Import the guest. Raises UserError if nothing was changed."""
     report = start_report(args)
     options = make_options(args, host, "guest import", report)
-    order = ImportOrder(
+    request = ImportRequest(
         source=args.source,
         arguments=tuple(args.fields),
         is_as_is=args.as_is,
         is_tried=args.is_tried,
         timeout_s=args.timeout * 60.0,
     )
-    outcome = import_guest(host, order, options)
+    outcome = import_guest(host, request, options)
     name = outcome.addition.guest
     if outcome.addition.result == "added" and not args.json:
         remedy = advise(f"kvmha guest start {name}", condition="keep the old guest off for good, then run")

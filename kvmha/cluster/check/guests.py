@@ -25,7 +25,7 @@ from kvmha.cluster.facts.guest_stacks import GuestStacks
 from kvmha.cluster.facts.records import KEPT, GuestFacts
 from kvmha.policy.cluster.cluster_snapshot import parse_score
 from kvmha.policy.disks.disk_places import OTHER_DISK
-from kvmha.policy.guests import guest_claims
+from kvmha.policy.guests import guest_uses
 from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true
@@ -145,7 +145,7 @@ def _check_conflicts(facts: Facts, *codes: str) -> Iterator[RuleResult]:
                 subject=conflict.guest,
                 message=conflict.said,
                 chain=f"the definitions of {format_list(dict.fromkeys((conflict.guest, conflict.other)))}",
-                by_hand=(guest_claims.REMEDIES[conflict.code],),
+                by_hand=(guest_uses.REMEDIES[conflict.code],),
             )
 
 
@@ -411,7 +411,7 @@ RULES = (
         severity=ERROR,
         area=AREA,
         needs=(CIB, NODES),
-        find=lambda facts: _check_conflicts(facts, guest_claims.SAME_DISK, guest_claims.BELOW_DISK),
+        find=lambda facts: _check_conflicts(facts, guest_uses.SAME_DISK, guest_uses.BELOW_DISK),
         looks_at="The disks of all guests, under each of their names, and the images and devices below them.",
         why="Two guests that write to one disk destroy the data; so does a guest that writes to the backing image or "
         "device of another disk.",
@@ -421,7 +421,7 @@ RULES = (
         severity=WARNING,
         area=AREA,
         needs=(CIB, NODES),
-        find=lambda facts: _check_conflicts(facts, guest_claims.READ_DISK),
+        find=lambda facts: _check_conflicts(facts, guest_uses.READ_DISK),
         looks_at="Disks that one guest reads while another one writes to them.",
         why="QEMU's locks keep the second guest from starting.",
     ),
@@ -430,7 +430,7 @@ RULES = (
         severity=ERROR,
         area=AREA,
         needs=(CIB, NODES),
-        find=lambda facts: _check_conflicts(facts, guest_claims.SAME_ADDRESS),
+        find=lambda facts: _check_conflicts(facts, guest_uses.SAME_ADDRESS),
         looks_at="The MAC addresses in the definitions.",
         why="Two network interfaces with one MAC address in a network take each other's packets.",
     ),
@@ -439,7 +439,7 @@ RULES = (
         severity=ERROR,
         area=AREA,
         needs=(CIB, NODES),
-        find=lambda facts: _check_conflicts(facts, guest_claims.SAME_ON_NODE),
+        find=lambda facts: _check_conflicts(facts, guest_uses.SAME_ON_NODE),
         looks_at="Fixed ports, sockets, names of links, and devices of the host, of guests that may run on one node.",
         why="After a failover the second guest does not start.",
     ),

@@ -111,8 +111,8 @@ class Drill(Record):
         return self.leads_to in (FENCED, LEFT, ENDURED)
 
 
-class DrillOrder(Record):
-    """A drill that was asked for."""
+class DrillSpec(Record):
+    """A drill with its checked options and its targets."""
 
     drill: str
     node: str
@@ -240,7 +240,7 @@ class Outcome(Record):
     _json_keys = MESSAGE_AS_SAID
 
     id: str
-    order: DrillOrder
+    order: DrillSpec
     cluster: str
     version: str
     begun_at: float

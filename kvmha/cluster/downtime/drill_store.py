@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, Literal
 
-from kvmha.cluster.downtime.drill_records import DrillOrder, Outcome
+from kvmha.cluster.downtime.drill_records import DrillSpec, Outcome
 from kvmha.errors import UserError
 from kvmha.host import Host, dates, system_log
 from kvmha.nodes import lock
@@ -48,9 +48,9 @@ def file_path(drill_id: str, suffix: str = "json") -> str:
     return f"{DRILL_RECORDS.path}/{drill_id}.{suffix}"
 
 
-def record_step(host: Host, drill_id: str, state: DrillStep, order: DrillOrder, *, pid: int = 0) -> None:
+def record_step(host: Host, drill_id: str, state: DrillStep, spec: DrillSpec, *, pid: int = 0) -> None:
     """Record a drill's progress durably. Raises OSError: a drill that cannot be recorded is not run."""
-    values = {"id": drill_id, "state": state, "at": host.wall_clock(), "pid": pid, "order": plain(order)}
+    values = {"id": drill_id, "state": state, "at": host.wall_clock(), "pid": pid, "order": plain(spec)}
     if state in UNFINISHED:
         DRILL_UNDER_WAY.write_text(host, f"{drill_id}\n")
     DRILL_RECORDS.entry(drill_id).write(host, values)
@@ -58,10 +58,10 @@ def record_step(host: Host, drill_id: str, state: DrillStep, order: DrillOrder, 
         DRILL_UNDER_WAY.remove(host)
 
 
-def log_event(drill_id: str, order: DrillOrder, text: str) -> None:
+def log_event(drill_id: str, spec: DrillSpec, text: str) -> None:
     """Log a drill's beginning or end, so that incident reports can tell its faults from real ones."""
-    fields = {"EVENT": "drill", "DRILL": drill_id, "GUEST": order.guest, "TARGET": order.node}
-    system_log.write("kvmha", f"drill {drill_id} of {order.guest or order.node} {text}", fields=fields)
+    fields = {"EVENT": "drill", "DRILL": drill_id, "GUEST": spec.guest, "TARGET": spec.node}
+    system_log.write("kvmha", f"drill {drill_id} of {spec.guest or spec.node} {text}", fields=fields)
 
 
 def record_outcome(host: Host, outcome: Outcome) -> None:
@@ -168,10 +168,10 @@ def read_outcomes(host: Host) -> list[Outcome]:
     return results
 
 
-def parse_order(values: object) -> DrillOrder:
-    """Return an order from its record. Raises UserError if it is incomplete."""
+def parse_spec(values: object) -> DrillSpec:
+    """Return a drill's spec from its record. Raises UserError if it is incomplete."""
     try:
-        return from_plain(DrillOrder, values)
+        return from_plain(DrillSpec, values)
     except WrongJson as error:
         raise UserError(f"the record of a drill is incomplete: {error}") from None
 

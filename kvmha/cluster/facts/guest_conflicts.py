@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import GUEST_AGENTS, definition_path
 from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
-from kvmha.policy.guests import guest_claims
-from kvmha.policy.guests.guest_claims import Conflict
+from kvmha.policy.guests import guest_uses
+from kvmha.policy.guests.guest_uses import Conflict
 
 if TYPE_CHECKING:
     from kvmha.cluster.facts.records import Facts
@@ -25,11 +25,11 @@ def find_conflicts(facts: Facts) -> tuple[Conflict, ...]:
     conflicts = dict.fromkeys(
         conflict
         for node in facts.nodes
-        for conflict in guest_claims.find_conflicts(
+        for conflict in guest_uses.find_conflicts(
             {names[each.path]: each.claims for each in node.definitions or () if each.path in names}
         )
     )
-    return tuple(each for each in conflicts if each.code != guest_claims.SAME_ON_NODE or can_meet(facts, each))
+    return tuple(each for each in conflicts if each.code != guest_uses.SAME_ON_NODE or can_meet(facts, each))
 
 
 def can_meet(facts: Facts, conflict: Conflict) -> bool:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENTS, definition_path
 from kvmha.cluster.facts.ties import PROMOTE, START
-from kvmha.policy.guests.guest_claims import ADDRESS, ON_NODE
+from kvmha.policy.guests.guest_uses import ADDRESS, ON_NODE
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cluster_mounts
 from kvmha.tools.pacemaker.cib import Resource, is_true
@@ -154,8 +154,8 @@ class GuestStacks:
             definitions = list(self._facts.definitions_of(resource).values())
             # A node's report in the cluster, which has no needs, may be older than the definition.
             definitions = [each for each in definitions if each.needs is not None] or definitions
-            claims = (claim for each in definitions for claim in each.claims if claim.use not in (ADDRESS, ON_NODE))
-            paths = {key for claim in claims for key in claim.keys if key.startswith("/")}
+            uses = (used for each in definitions for used in each.claims if used.use not in (ADDRESS, ON_NODE))
+            paths = {key for used in uses for key in used.keys if key.startswith("/")}
             return sorted(paths.union(*(each.places for each in definitions))) if definitions else None
         kind = self._kinds[resource.id]
         if kind == DRBD:

@@ -13,8 +13,8 @@ from kvmha.policy.cluster.cluster_snapshot import add_scores, parse_score
 from kvmha.policy.disks.disk_places import ClusterMounts, DiskRecord
 from kvmha.policy.fencing import fencing_levels
 from kvmha.policy.guests.firmware_copies import FirmwareRecord
-from kvmha.policy.guests.guest_claims import Conflict
 from kvmha.policy.guests.guest_needs import GuestNeeds
+from kvmha.policy.guests.guest_uses import Conflict
 from kvmha.policy.hosts.node_facts import GuestDefinition, NodeFacts, Server
 from kvmha.policy.networks.cut_networks import CutNetworks
 from kvmha.policy.recovery.server_rooms import ServerRooms, parse_rooms

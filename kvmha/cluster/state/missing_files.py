@@ -14,7 +14,7 @@ from kvmha.host import CommandTimeout, Host
 from kvmha.policy.guests import firmware_copies, start_files
 from kvmha.policy.hosts.node_facts import GuestDefinition
 from kvmha.storage.disks import find_disks
-from kvmha.storage.exclusive_use import read_claims
+from kvmha.storage.exclusive_use import read_uses
 from kvmha.storage.locks import guest_lock_s, has_disk_with_endless_locks
 from kvmha.storage.places import read_places
 from kvmha.store.attributes import LOCK_TIMES, START_FILES
@@ -90,7 +90,7 @@ def _check_files(
         lock_s=guest_lock_s(host, xml, parse_paths(xml).values()),
         has_endless_locks=has_disk_with_endless_locks(host, xml),
         media={drive.target: drive.source for drive in list_drives(xml) if drive.source},
-        claims=read_claims(host, xml),
+        claims=read_uses(host, xml),
         places=read_places(host, xml),
         secrets=read_guest_secrets(host, xml),
     ), xml

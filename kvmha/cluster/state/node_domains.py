@@ -234,11 +234,11 @@ def _find_writers(
     writers: dict[str, tuple[DiskWriter, ...]] = {}
     for (node, domain), xml in sorted(unknown.items()):
         is_here = node == own_name(host, (each.name for each in status.nodes))
-        claims = disk_writers.read_disk_claims(host, xml, is_here=is_here)
+        uses = disk_writers.read_disk_uses(host, xml, is_here=is_here)
         for name, definition in guests.items():
             runs_there = node in _find_nodes(status, name)
             for writer in disk_writers.find_writers(
-                definition, domain, node, claims, runs_there=runs_there, is_banned=_is_banned(live, name, node)
+                definition, domain, node, uses, runs_there=runs_there, is_banned=_is_banned(live, name, node)
             ):
                 writers[name] = (*writers.get(name, ()), writer)
     return writers

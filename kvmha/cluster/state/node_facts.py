@@ -27,7 +27,7 @@ from kvmha.tools.domain import accelerator, parse_identity
 from kvmha.tools.domain import needs as domain_needs
 from kvmha.tools.domain.disk_elements import find_unsafe_caches
 from kvmha.tools.domain.disks import parse_disks
-from kvmha.tools.domain.exclusive_use import disk_claims, other_claims
+from kvmha.tools.domain.exclusive_use import disk_uses, other_uses
 from kvmha.tools.domain.memory import parse_memory
 from kvmha.tools.domain.processor import parse_cpu
 from kvmha.tools.domain.screens import find_open_screens
@@ -202,7 +202,7 @@ def read_definition(host: Host, path: str, kept: Mapping[str, bytes] | None = No
         xml = text.decode(errors="replace")
         memory = parse_memory(xml)
         named = domain_needs.parse(xml)
-        claims = (*disk_claims(parse_disks(xml)), *other_claims(xml))
+        uses = (*disk_uses(parse_disks(xml)), *other_uses(xml))
     except OSError as error:
         is_missing = isinstance(error, (FileNotFoundError, NotADirectoryError))
         return GuestDefinition(path=path, error=f"{path}: {error.strerror}", missing=(path,) if is_missing else ())
@@ -214,7 +214,7 @@ def read_definition(host: Host, path: str, kept: Mapping[str, bytes] | None = No
         uuid=identity.uuid,
         memory_mib=memory.mib or None,
         digest=_digest(text),
-        claims=claims,
+        claims=uses,
         open_screens=find_open_screens(xml),
         unsafe_caches=find_unsafe_caches(xml),
         is_emulated=accelerator.is_emulated(xml),

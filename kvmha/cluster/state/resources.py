@@ -14,7 +14,7 @@ from kvmha.cluster.state.dependencies import Dependencies, max_instances
 from kvmha.policy.cluster import cluster_snapshot
 from kvmha.policy.cluster.cluster_snapshot import ResourceKind, ShownRole, parse_score
 from kvmha.policy.drbd.promotion import FAILED_IN_USE, PromotionScores, parse_scores
-from kvmha.policy.guests.guest_claims import SAME_ON_NODE
+from kvmha.policy.guests.guest_uses import SAME_ON_NODE
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Cib, Resource, deferred_moves, is_true, kept_stopped, node_status
 from kvmha.tools.pacemaker.cib.node_status import OperationResult

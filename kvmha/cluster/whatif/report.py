@@ -11,7 +11,7 @@ from kvmha.policy.recovery.whatif_answer import DOWN, HELD, STARTS, STAYS, STOPS
 from kvmha.policy.timing import TimeRange
 from kvmha.policy.values.formats import format_seconds
 
-MARKS = {ERROR: "!!", "warning": "! ", "note": "- "}
+SYMBOLS = {ERROR: "!!", "warning": "! ", "note": "- "}
 
 
 def format_head(phase: Phase, *, is_first: bool) -> Iterator[str]:
@@ -36,9 +36,9 @@ def format_end(answer: Answer) -> Iterator[str]:
 
 
 def _cautions(phase: Phase) -> Iterator[str]:
-    order = list(MARKS)
+    order = list(SYMBOLS)
     for caution in sorted(phase.cautions, key=lambda each: order.index(each.severity)):
-        yield f"  {MARKS[caution.severity]} {caution.subject}: {caution.said}  [{caution.code}]"
+        yield f"  {SYMBOLS[caution.severity]} {caution.subject}: {caution.said}  [{caution.code}]"
     if phase.cautions:
         yield ""
 

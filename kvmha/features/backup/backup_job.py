@@ -25,8 +25,8 @@ from kvmha.record import Record
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt import BACKUP, LibvirtError, LibvirtUnreachable
 from kvmha.tools.libvirt.backup import (
-    BackupOrder,
     GuestBackup,
+    JobRequest,
     RunningDisk,
     scratch_path,
     socket_path,
@@ -95,12 +95,12 @@ def open_running_view(
     try:
         tracker.start([disk.target for disk in disks], is_awaited=is_awaited)
         disks = tuple(disk.replace(since=tracker.find_since(disk.target)) for disk in disks)
-        with _with_scratch_key(host, libvirt, guest, BackupOrder(disks=disks, folder=folder)) as order:
+        with _with_scratch_key(host, libvirt, guest, JobRequest(disks=disks, folder=folder)) as request:
             at = host.wall_clock()
-            order, is_frozen = _start_job(host, libvirt, guest, uri, order, freeze=freeze)
+            request, is_frozen = _start_job(host, libvirt, guest, uri, request, freeze=freeze)
         watch.start()
         with watch.naming_reason():
-            view = _describe_guest(host, libvirt, guest, order, tracker, base)
+            view = _describe_guest(host, libvirt, guest, request, tracker, base)
             yield view.replace(frozen=is_frozen, at=at), watch.check
         is_stored = True
     finally:
@@ -181,19 +181,19 @@ def _remove_scratch(host: Host, folder: str) -> None:
 
 @contextlib.contextmanager
 def _with_scratch_key(
-    host: Host, libvirt: GuestBackup, guest: GuestIdentity, order: BackupOrder
-) -> Iterator[BackupOrder]:
-    """Give the order with encrypted scratch files if the guest has an encrypted disk. Then only QEMU has their key."""
+    host: Host, libvirt: GuestBackup, guest: GuestIdentity, request: JobRequest
+) -> Iterator[JobRequest]:
+    """Yield the request with encrypted scratch files if a disk is encrypted. Only QEMU has their key."""
     disks = parse_hard_disks(libvirt.live_definition(guest) or "<domain/>")
     if not any(image.encryption for disk in disks.values() for image in disk.images):
-        yield order
+        yield request
         return
     with scratch_images.new_key() as key:
-        for disk in order.disks:
-            key.create_image(host, scratch_path(order.folder, disk.target), disk.size)
+        for disk in request.disks:
+            key.create_image(host, scratch_path(request.folder, disk.target), disk.size)
         secret = libvirt.add_secret(key.value)
     try:
-        yield order.replace(secret=secret)
+        yield request.replace(secret=secret)
     finally:
         # It ends with libvirt's daemon too.
         with contextlib.suppress(LibvirtError):
@@ -211,15 +211,15 @@ def _abort(host: Host, libvirt: GuestBackup, guest: GuestIdentity) -> None:
 
 
 def _start_job(
-    host: Host, libvirt: GuestBackup, guest: GuestIdentity, uri: str, order: BackupOrder, *, freeze: bool
-) -> tuple[BackupOrder, bool]:
-    """Begin the job; return what was ordered in the end, and whether the file systems were frozen at that moment."""
-    orders = [order]
-    if any(disk.since for disk in order.disks):
+    host: Host, libvirt: GuestBackup, guest: GuestIdentity, uri: str, request: JobRequest, *, freeze: bool
+) -> tuple[JobRequest, bool]:
+    """Begin the job; return the request that libvirt took, and whether the file systems were frozen at that moment."""
+    requests = [request]
+    if any(disk.since for disk in request.disks):
         # An image may have been replaced while the guest ran.
-        orders.append(order.replace(disks=tuple(disk.replace(since="") for disk in order.disks)))
+        requests.append(request.replace(disks=tuple(disk.replace(since="") for disk in request.disks)))
     while True:
-        attempt = orders.pop(0)
+        attempt = requests.pop(0)
         frozen = FrozenGuest(host, libvirt, guest, uri) if freeze and has_agent(libvirt, guest) else None
         try:
             with frozen or contextlib.nullcontext():
@@ -230,7 +230,7 @@ def _start_job(
         except LibvirtError as error:
             if libvirt.job(guest) or libvirt.number(guest) is None:
                 raise ViewInterruptedError(guest.name, f"cannot be backed up now: {error}") from error
-            if not orders:
+            if not requests:
                 raise ViewError(guest.name, f"cannot be backed up: {error}") from error
 
 
@@ -238,12 +238,12 @@ def _describe_guest(
     host: Host,
     libvirt: GuestBackup,
     guest: GuestIdentity,
-    order: BackupOrder,
+    request: JobRequest,
     tracker: ChangeTracker,
     base: Base | None,
 ) -> GuestView:
     """Return the view that a started job serves."""
-    disks = tuple(_disk_view(disk, tracker, socket_path(order.folder)) for disk in order.disks)
+    disks = tuple(_disk_view(disk, tracker, socket_path(request.folder)) for disk in request.disks)
     return GuestView(
         guest=guest.name,
         uuid=guest.uuid,

@@ -272,7 +272,7 @@ def give_back_here(host: Host, guest: str) -> None:
 def _make_when_idle(host: Host, guest: str, make: MakeBackup, kind: ClaimKind, say: Say) -> BackupOutcome:
     if not node_work.is_idle(host):
         say(f"{guest}: waiting for the end of other backup work on {own_name(host)}")
-    return schedule.make_backup(host, guest, schedule.RunOrder(make=make, kind=kind, wait_s=WAIT_LIMIT_S), say)
+    return schedule.make_backup(host, guest, schedule.RunRequest(make=make, kind=kind, wait_s=WAIT_LIMIT_S), say)
 
 
 @contextlib.contextmanager

@@ -39,11 +39,11 @@ BACK_UP = Call("backup-run", ManualBackup, BackupOutcome)
 
 
 @BACK_UP.answered_by
-def _answer(host: Host, order: ManualBackup) -> BackupOutcome:
+def _answer(host: Host, job: ManualBackup) -> BackupOutcome:
     background.yield_to_guests(host)
     with Interruptible():
         (outcome,) = back_up_guests(
-            host, [order.guest], calls.say, is_full=order.is_full, override=order.override, is_dry_run=order.is_dry_run
+            host, [job.guest], calls.say, is_full=job.is_full, override=job.override, is_dry_run=job.is_dry_run
         )
     return outcome
 
@@ -66,7 +66,7 @@ def back_up_guests(
     chosen = names or [name for name in all_names if settings.of_guest(name).every_s]
     access = NodeAccess(host)
     make = functools.partial(run.back_up_guest, request=BackupRequest(is_full=is_full, is_by_hand=True), say=say)
-    order = schedule.RunOrder(make=make, override=override, is_dry_run=is_dry_run)
+    run_request = schedule.RunRequest(make=make, override=override, is_dry_run=is_dry_run)
     for guest in [guest for guest in snapshot.guests if guest.name in chosen]:
         if guest.is_at_other_site and not guest.nodes:
             if not names:
@@ -86,7 +86,7 @@ def back_up_guests(
             request = ManualBackup(guest=guest.name, is_full=is_full, override=override, is_dry_run=is_dry_run)
             yield back_up_on_node(access, guest.name, node, BACK_UP, request, say)
         else:
-            outcome = (schedule.make_backup if len(names) == 1 else schedule.try_backup)(host, guest.name, order)
+            outcome = (schedule.make_backup if len(names) == 1 else schedule.try_backup)(host, guest.name, run_request)
             yield outcome
             # A failure needs no alert: the person who asked for the backup reads it.
             if outcome.record is not None:

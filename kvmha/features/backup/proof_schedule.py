@@ -34,7 +34,7 @@ def prove_due_backup(host: Host) -> ProofOutcome | None:
     None if none is started, or the cluster has ended it. Raises UserError, CommandError.
     """
     guest = choose_due_guest(host)
-    if guest is None or not cluster_records.claim_task(host, PROVING, PROOF_LIMIT_S):
+    if guest is None or not cluster_records.take_task(host, PROVING, PROOF_LIMIT_S):
         return None
     before = cluster_records.read_known(host).proofs.get(guest)
     try:

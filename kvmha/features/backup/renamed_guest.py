@@ -19,7 +19,7 @@ from kvmha.tools.domain import DomainXmlError, parse_identity
 from kvmha.tools.restic import RepositoryMissingError, Restic
 
 
-class StoredCopies:
+class BackupArchive:
     """The backups and snapshots of a cluster's guests."""
 
     def __init__(self, host: Host) -> None:

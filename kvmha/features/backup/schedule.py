@@ -45,8 +45,8 @@ class BackupOutcome(Record):
     """The guest has no backup, or an overdue one, and nobody has heard of that yet; or this one looks wrong."""
 
 
-class RunOrder(Record):
-    """How a backup is asked for."""
+class RunRequest(Record):
+    """The options of one run of a backup."""
 
     make: MakeBackup
     kind: ClaimKind = READ
@@ -66,15 +66,15 @@ def local_offset_s(now: float) -> int:
     return time.localtime(now).tm_gmtoff
 
 
-def make_due_backups(host: Host, order: RunOrder) -> Iterator[BackupOutcome]:
+def make_due_backups(host: Host, request: RunRequest) -> Iterator[BackupOutcome]:
     """Make each backup that is due on this node, and yield what came of it. Raises UserError, CommandError."""
     # What a killed process left is ended also if nothing is due. The cluster is gathered only if something is: most
     # clusters have no backups set up, and are looked at every few minutes.
-    if not (node_work.is_idle(host) if order.is_dry_run else node_work.end_dead_work(host)):
+    if not (node_work.is_idle(host) if request.is_dry_run else node_work.end_dead_work(host)):
         return
     guests = read_guests(host)
     known = cluster_records.read(host)
-    if known is not None and not order.is_dry_run:
+    if known is not None and not request.is_dry_run:
         _record_starts(host, known)
     if known is None or not _may_be_due(known, guests, host.wall_clock()):
         return
@@ -82,7 +82,7 @@ def make_due_backups(host: Host, order: RunOrder) -> Iterator[BackupOutcome]:
     # A backup may take hours: the next guest may have moved meanwhile, or its node be drained.
     while guest := next((each for each in _find_due(host) if each.name not in tried), None):
         tried.add(guest.name)
-        yield try_backup(host, guest.name, order.replace(gives_way=not guest.nodes))
+        yield try_backup(host, guest.name, request.replace(gives_way=not guest.nodes))
 
 
 def read_guests(host: Host) -> tuple[str, ...]:
@@ -117,7 +117,7 @@ def _find_due(host: Host) -> list[Resource]:
     return [guest for name in due for guest in snapshot.guests if guest.name == name]
 
 
-def make_backup(host: Host, guest: str, order: RunOrder, say: Say = say_nothing) -> BackupOutcome:
+def make_backup(host: Host, guest: str, request: RunRequest, say: Say = say_nothing) -> BackupOutcome:
     """Make a backup of a guest on this node now, and have the cluster keep what came of it; ``say`` hears of a wait.
 
     A dry run has a failure, or neither that nor a record. Raises HeldError if another command has the guest; UserError
@@ -128,35 +128,35 @@ def make_backup(host: Host, guest: str, order: RunOrder, say: Say = say_nothing)
             host,
             "backup run",
             guest,
-            kind=order.kind,
+            kind=request.kind,
             remedy="the same command makes a new backup",
-            is_dry_run=order.is_dry_run,
-            is_background=order.is_by_timer,
-            gives_way=order.gives_way,
-            wait_s=order.wait_s,
+            is_dry_run=request.is_dry_run,
+            is_background=request.is_by_timer,
+            gives_way=request.gives_way,
+            wait_s=request.wait_s,
             say=say,
         ) as operation,
-        node_work.only_work(host, guest, wait_s=order.wait_s),
+        node_work.only_work(host, guest, wait_s=request.wait_s),
     ):
-        outcome = _back_up(host, operation, cluster_records.read_known(host), guest, order)
+        outcome = _back_up(host, operation, cluster_records.read_known(host), guest, request)
         operation.end(int(bool(outcome.failure)))
         return outcome
 
 
-def try_backup(host: Host, guest: str, order: RunOrder) -> BackupOutcome:
+def try_backup(host: Host, guest: str, request: RunRequest) -> BackupOutcome:
     """Do the same for one guest of several: one that another command has counts as interrupted."""
     try:
-        return make_backup(host, guest, order)
+        return make_backup(host, guest, request)
     except HeldError as error:
         return BackupOutcome(guest=guest, failure=str(error), is_interrupted=True)
 
 
-def _back_up(host: Host, operation: Operation, known: ClusterBackups, guest: str, order: RunOrder) -> BackupOutcome:
+def _back_up(host: Host, operation: Operation, known: ClusterBackups, guest: str, request: RunRequest) -> BackupOutcome:
     settings = known.settings
     before = known.backups.get(guest, BackupRecord())
     with contextlib.ExitStack() as stack:
         try:
-            foreign = repository.refuse_foreign(host, known, guest, override=order.override)
+            foreign = repository.refuse_foreign(host, known, guest, override=request.override)
             if not operation.proceed():
                 check_guest(host, settings, guest)
                 return BackupOutcome(guest=guest)
@@ -165,7 +165,7 @@ def _back_up(host: Host, operation: Operation, known: ClusterBackups, guest: str
                 repository.create_missing(host, settings)
             for restic, backup in foreign:
                 protect_backup(restic, backup)
-            record = order.make(host, settings, guest)
+            record = request.make(host, settings, guest)
         except (InterruptedBackup, ViewInterruptedError) as error:
             return BackupOutcome(guest=guest, failure=str(error), is_interrupted=True)
         except (CommandError, UserError) as error:

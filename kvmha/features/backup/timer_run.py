@@ -18,7 +18,7 @@ from kvmha.host import CommandError, Host
 from kvmha.policy.backups import backup_plan, backup_upkeep
 from kvmha.tools.systemd import timer_rest
 
-ORDER = schedule.RunOrder(make=run.back_up_guest, is_by_timer=True)
+REQUEST = schedule.RunRequest(make=run.back_up_guest, is_by_timer=True)
 
 STEP_S = 60
 """Seconds between the moments at which a rest is tested; a window is open for that long at least."""
@@ -33,7 +33,7 @@ def run_due_work(
     """
 
     def make_backups() -> None:
-        for outcome in schedule.make_due_backups(host, ORDER):
+        for outcome in schedule.make_due_backups(host, REQUEST):
             on_backup(outcome)
             alerts.send_for_backup(host, outcome)
 
@@ -79,7 +79,7 @@ def _find_end_of_rest(host: Host) -> float:
 
 def plan_due_work(host: Host, on_backup: Callable[[BackupOutcome], object]) -> list[str]:
     """Check the due backups, and return a line for each other task that is due already; change nothing."""
-    for outcome in schedule.make_due_backups(host, ORDER.replace(is_dry_run=True)):
+    for outcome in schedule.make_due_backups(host, REQUEST.replace(is_dry_run=True)):
         on_backup(outcome)
     unproven = proof_schedule.choose_due_guest(host)
     proofs = [f"{unproven}: would be started from its backup"] if unproven else []

@@ -47,7 +47,7 @@ class ClusterNames(Record):
         return self.guests.get(uuid) or self.names.get(name, "")
 
 
-class SecondCopies:
+class SecondDomains:
     """Finds a domain with another UUID that has the name or a disk of a guest of the cluster."""
 
     def __init__(self) -> None:
@@ -67,7 +67,7 @@ class SecondCopies:
         duplicates: list[Duplicate] = []
         for holder, uuid in executing.items():
             held = {f"guest {guests[uuid].get('name')}", *(f"disk {disk}" for disk in guests[uuid].get("disks", ()))}
-            duplicates += filter(self._is_second_copy, self._overlaps.take(holder, frozenset(held), at, since))
+            duplicates += filter(self._is_second_domain, self._overlaps.take(holder, frozenset(held), at, since))
         return list({duplicate.holders: duplicate for duplicate in duplicates}.values())
 
     def forget_node(self, node: str) -> None:
@@ -75,7 +75,7 @@ class SecondCopies:
         for holder in self._holders.pop(node, ()):
             self._overlaps.gone(holder)
 
-    def _is_second_copy(self, duplicate: Duplicate) -> bool:
+    def _is_second_domain(self, duplicate: Duplicate) -> bool:
         uuids = {self._uuids[holder] for holder in duplicate.holders}
         return len(uuids) > 1 and not uuids.isdisjoint(self._guest_uuids)
 
@@ -90,7 +90,7 @@ class NodeWatch:
         self._kernel_overlaps = DuplicateFinder()
         self._card_overlaps = DuplicateFinder()
         self._card_holders: dict[str, set[str]] = {}
-        self._second_copies = SecondCopies()
+        self._second_copies = SecondDomains()
         self._last_seen: dict[str, float] = {}
         self._pids: dict[tuple[str, str], int] = {}
         self._primaries: dict[str, frozenset[str]] = {}

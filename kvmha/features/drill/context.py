@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from kvmha.cluster.downtime import drill_store
-from kvmha.cluster.downtime.drill_records import BROKEN, ERROR, LATE, Breach, DrillOrder, DrillResult, Prediction
+from kvmha.cluster.downtime.drill_records import BROKEN, ERROR, LATE, Breach, DrillResult, DrillSpec, Prediction
 from kvmha.cluster.downtime.drill_store import DrillStep
 from kvmha.cluster.downtime.write_check import WriteService
 from kvmha.features.drill import catalogue
@@ -58,16 +58,16 @@ class DrillContext:
         self,
         host: Host,
         access: NodeAccess,
-        order: DrillOrder,
+        spec: DrillSpec,
         inputs: DrillInputs,
         print_message: Callable[[str], None],
     ) -> None:
         self.host = host
         self.access = access
-        self.order = order
-        self.drill = catalogue.find_drill(order.drill)
+        self.spec = spec
+        self.drill = catalogue.find_drill(spec.drill)
         self.inputs = inputs
-        self.id = drill_store.new_id(host, order.drill)
+        self.id = drill_store.new_id(host, spec.drill)
         self.log: list[str] = []
         self.struck_at: float | None = None
         """On the runner's clock, as all times here."""
@@ -85,11 +85,11 @@ class DrillContext:
         """Record the drill's progress on disk. Raises OSError."""
         import os
 
-        drill_store.record_step(self.host, self.id, state, self.order, pid=os.getpid())
+        drill_store.record_step(self.host, self.id, state, self.spec, pid=os.getpid())
 
     def log_event(self, text: str) -> None:
         """Write the drill's beginning, or its end, to the journal."""
-        drill_store.log_event(self.id, self.order, text)
+        drill_store.log_event(self.id, self.spec, text)
 
     def report(self, text: str) -> None:
         """Print a message, and keep it for the report."""
@@ -114,10 +114,10 @@ class DrillContext:
 
     def wait_until(self, failure: str, condition: Callable[[], bool]) -> None:
         """Observe until a condition holds. Raises DrillStopped with ``failure`` if it does not in time."""
-        deadline = self.host.now() + self.order.limit_s
+        deadline = self.host.now() + self.spec.limit_s
         while not condition():
             if self.host.now() > deadline:
-                raise DrillStopped(LATE, f"{failure} within {self.order.limit_s:g} s")
+                raise DrillStopped(LATE, f"{failure} within {self.spec.limit_s:g} s")
             self.tick()
 
     def run_command(self, *argv: str) -> None:
@@ -136,13 +136,13 @@ class DrillContext:
 
     def wait_for_command(self, *argv: str) -> tuple[int, str]:
         """Observe until the command has ended; return its exit code and its last line. Raises DrillStopped."""
-        deadline = self.host.now() + self.order.limit_s
+        deadline = self.host.now() + self.spec.limit_s
         while True:
             code = self.host.wait(self.command_pid, timeout=0.01)
             if code is not None:
                 break
             if self.host.now() > deadline:
-                raise DrillStopped(LATE, f"{' '.join(argv)}: still running after {self.order.limit_s:g} s")
+                raise DrillStopped(LATE, f"{' '.join(argv)}: still running after {self.spec.limit_s:g} s")
             self.tick()
         self.command_pid = 0
         output = self.host.read(drill_store.file_path(self.id, "log")) if code != 0 else ""

@@ -35,13 +35,13 @@ def wait_for_effect(context: DrillContext) -> None:
     if context.drill.hunts:
         _wait_agent_killed(context)
     if leads_to in (UNDISTURBED, SURVIVED):
-        context.observe_for(_remaining_hold(context))
+        context.observe_for(_remaining_duration(context))
     elif leads_to == RESTARTED:
         context.wait_until("the guest did not restart", lambda: _is_guest_restarted(context))
     elif leads_to == KEPT:
         context.wait_until("the guest does not run on exactly one node", lambda: _is_guest_running(context))
     elif leads_to == FENCED:
-        context.wait_until(f"{context.order.node} was not fenced", lambda: was_fenced(context))
+        context.wait_until(f"{context.spec.node} was not fenced", lambda: was_fenced(context))
         _wait_replaced(context)
     elif leads_to == ENDURED:
         _wait_endured(context)
@@ -50,13 +50,13 @@ def wait_for_effect(context: DrillContext) -> None:
     elif leads_to == PARTED:
         context.wait_until("the cluster still has quorum", lambda: _lacks_quorum(context))
         context.report("no node has quorum")
-        context.observe_for(_remaining_hold(context))
+        context.observe_for(_remaining_duration(context))
 
 
-def _remaining_hold(context: DrillContext) -> float:
+def _remaining_duration(context: DrillContext) -> float:
     """Return how much of the fault's time is left: the first node's timer has run since the drill began."""
     passed = context.host.wall_clock() - (context.struck_at or context.host.wall_clock())
-    return max(context.order.hold_s - passed, 0.0)
+    return max(context.spec.hold_s - passed, 0.0)
 
 
 def was_fenced(context: DrillContext) -> bool:
@@ -65,7 +65,7 @@ def was_fenced(context: DrillContext) -> bool:
     new_fencings = (
         evaluation.successful_fencings(status) - context.baseline.fencings if status is not None else frozenset()
     )
-    return any(target == context.order.node for target, _ in new_fencings)
+    return any(target == context.spec.node for target, _ in new_fencings)
 
 
 def accept_late_fencings(context: DrillContext) -> None:
@@ -74,7 +74,7 @@ def accept_late_fencings(context: DrillContext) -> None:
     baseline = context.baseline
     if context.drill.leads_to != PARTED or status is None or context.struck_at is None:
         return
-    late = evaluation.find_fencings_after_partition(baseline, status, context.struck_at + context.order.hold_s)
+    late = evaluation.find_fencings_after_partition(baseline, status, context.struck_at + context.spec.hold_s)
     for name, when in sorted(late):
         context.report(f"{name} was fenced at {when}, after the partition had ended")
     context.baseline = baseline.replace(fencings=baseline.fencings | late)
@@ -104,26 +104,26 @@ def has_left_cluster(context: DrillContext, node: str) -> bool:
 
 
 def _wait_replaced(context: DrillContext) -> None:
-    context.report(f"{context.order.node} is fenced")
-    context.watcher.forget_node(context.order.node)
+    context.report(f"{context.spec.node} is fenced")
+    context.watcher.forget_node(context.spec.node)
     context.wait_until("its guests do not run elsewhere", lambda: _all_recovered(context))
     context.report("all its guests run again")
 
 
 def _wait_endured(context: DrillContext) -> None:
     """Observe for the fault's time; a lost target has to be fenced, and its guests recovered."""
-    end = context.host.now() + context.order.hold_s
+    end = context.host.now() + context.spec.hold_s
     while context.host.now() < end and not was_fenced(context):
         context.tick()
-    node = context.watcher.status.node(context.order.node) if context.watcher.status is not None else None
+    node = context.watcher.status.node(context.spec.node) if context.watcher.status is not None else None
     if not was_fenced(context) and (node is None or not node.is_online or node.is_unclean):
-        context.wait_until(f"{context.order.node} is neither online nor fenced", lambda: was_fenced(context))
+        context.wait_until(f"{context.spec.node} is neither online nor fenced", lambda: was_fenced(context))
     if was_fenced(context):
         _wait_replaced(context)
 
 
 def _wait_node_left(context: DrillContext) -> None:
-    node = context.order.node
+    node = context.spec.node
     context.wait_until(
         f"{node} did not leave the cluster", lambda: has_left_cluster(context, node) or was_fenced(context)
     )
@@ -149,9 +149,9 @@ def _lacks_quorum(context: DrillContext) -> bool:
 
 def _wait_agent_killed(context: DrillContext) -> None:
     """Wait until the agent was killed; the fault begins then."""
-    order = context.order
-    (node,) = order.targets
-    argv = migrate_argv(order.guest, context.inputs.elsewhere)
+    spec = context.spec
+    (node,) = spec.targets
+    argv = migrate_argv(spec.guest, context.inputs.elsewhere)
     is_move = "migrate" in context.drill.name
     if is_move:
         context.report(" ".join(argv))
@@ -169,7 +169,7 @@ def _wait_agent_killed(context: DrillContext) -> None:
         context.struck_at = at if at is not None else context.struck_at
         return at is not None
 
-    context.wait_until(f"no agent of {order.guest} was killed", met)
+    context.wait_until(f"no agent of {spec.guest} was killed", met)
     context.report("the agent was killed")
     if is_move:
         # The result of the migration does not matter here, only that the command ends.
@@ -191,7 +191,7 @@ def _all_recovered(context: DrillContext) -> bool:
     if status is None:
         return False
     # It was gone, or nobody would ask; one that boots at once may have its guests before anybody else does.
-    target = status.node(context.order.node)
+    target = status.node(context.spec.node)
     is_back = target is not None and target.is_online and not target.is_unclean and not target.is_pending
     # Where it should run nobody is asked: what should stay down, does.
     down = {fate.name for fate in inputs.expected.fates if not fate.nodes}
@@ -203,21 +203,21 @@ def _all_recovered(context: DrillContext) -> bool:
         now = status.resource(name)
         if now is None or not now.nodes or now.pending:
             return False
-        if now.nodes == (context.order.node,) and not is_back:
+        if now.nodes == (context.spec.node,) and not is_back:
             return False
     return not find_silent_client(context)
 
 
 def _is_guest_restarted(context: DrillContext) -> bool:
     since = context.struck_at or 0
-    guest = context.order.guest
+    guest = context.spec.guest
     started = [at for (name, _), at in context.watcher.processes.items() if name == guest and at > since]
     return bool(started) and _is_guest_running(context)
 
 
 def _is_guest_running(context: DrillContext) -> bool:
     status = context.watcher.status
-    now = status.resource(context.order.guest) if status is not None else None
+    now = status.resource(context.spec.guest) if status is not None else None
     return (
         now is not None
         and len(now.nodes) == 1
@@ -232,18 +232,18 @@ def _is_guest_running(context: DrillContext) -> bool:
 
 def run_operations(context: DrillContext) -> None:
     """Run the commands of a drill of planned work. Raises DrillStopped, CommandError, UserError, OSError."""
-    order = context.order
+    spec = context.spec
     if context.drill.name == DRAIN:
-        context.run_command("kvmha", "drain", order.node)
-        context.run_command("kvmha", "undrain", order.node)
+        context.run_command("kvmha", "drain", spec.node)
+        context.run_command("kvmha", "undrain", spec.node)
     elif context.drill.name == MIGRATE:
-        context.run_command(*migrate_argv(order.guest, context.inputs.elsewhere))
-        context.run_command(*migrate_argv(order.guest, order.node))
+        context.run_command(*migrate_argv(spec.guest, context.inputs.elsewhere))
+        context.run_command(*migrate_argv(spec.guest, spec.node))
     elif context.drill.name == MIGRATE_ALL:
-        for guest in order.guests:
+        for guest in spec.guests:
             _migrate_and_return(context, guest)
     else:
-        for node in order.targets:
+        for node in spec.targets:
             _reboot_node(context, node)
 
 

@@ -192,11 +192,11 @@ def add_measurements(
     """Return the outcome with its timeline, and the recovery of each guest and address."""
     if outcome.struck_at is None:
         return outcome
-    order = outcome.order
+    spec = outcome.order
     observations = timeline.Observations(
         struck_at=outcome.struck_at,
         until=until,
-        node=order.guest or order.node,
+        node=spec.guest or spec.node,
         entries=tuple(entries),
         processes=watcher.processes,
         running=watcher.running,
@@ -207,7 +207,7 @@ def add_measurements(
         stalls=tuple(clients.stalls),
         back_at=back_at,
         undone_at=undone_at,
-        fenced_at=_find_fencing_time(watcher.status, order.node, outcome.struck_at),
+        fenced_at=_find_fencing_time(watcher.status, spec.node, outcome.struck_at),
     )
     names = tuple(dict.fromkeys((*inputs.uuids, *inputs.known.addresses.values())))
     moments = timeline.build_timeline(observations, names)

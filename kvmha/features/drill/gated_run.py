@@ -114,10 +114,10 @@ def _check_gates(request: DrillRequest, prepared: Prepared) -> None:
 
 
 def _invariant_alert(outcome: Outcome) -> Alert:
-    order = outcome.order
+    spec = outcome.order
     return Alert(
         kind="drill-broken",
-        subject=order.guest or order.node,
-        facts={"drill": order.drill, "id": outcome.id},
-        sentence=f"drill {order.drill}: an invariant did not hold: {outcome.message}",
+        subject=spec.guest or spec.node,
+        facts={"drill": spec.drill, "id": outcome.id},
+        sentence=f"drill {spec.drill}: an invariant did not hold: {outcome.message}",
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from kvmha.cluster.downtime import drill_store
-from kvmha.cluster.downtime.drill_records import COMMANDS, PARTED, POWER, DrillOrder
+from kvmha.cluster.downtime.drill_records import COMMANDS, PARTED, POWER, DrillSpec
 from kvmha.cluster.state import fence_trials
 from kvmha.features.drill import faults
 from kvmha.features.drill.faults import Fault
@@ -61,7 +61,7 @@ def inject_fault(context: DrillContext) -> None:
 def _inject_on_targets(context: DrillContext) -> None:
     """Have all targets inject the fault on themselves; at the same moment if it separates them."""
     host = context.host
-    nodes = context.order.targets
+    nodes = context.spec.targets
     at = host.wall_clock() + START_DELAY_S if context.drill.leads_to == PARTED else 0.0
     sent = host.wall_clock()
     calls = [lambda node=node: _request_fault(context, node, at) for node in nodes]
@@ -73,33 +73,33 @@ def _inject_on_targets(context: DrillContext) -> None:
 def switch_power(context: DrillContext, action: str) -> None:
     """Switch the target's power by its fence device. Raises DrillStopped, CommandError, UserError, OSError."""
     host = context.host
-    order = context.order
+    spec = context.spec
     facts = fence_trials.gather_facts(host)
-    devices = fence_trials.select_devices(facts, order.node, context.access.here, order.level)
+    devices = fence_trials.select_devices(facts, spec.node, context.access.here, spec.level)
     context.struck_at = host.wall_clock()
     if action == "off":
-        context.off_s = fence_trials.switch_off(host, facts, devices, order.node)
+        context.off_s = fence_trials.switch_off(host, facts, devices, spec.node)
     else:
-        fence_trials.switch_devices(host, facts, devices, order.node, action)
+        fence_trials.switch_devices(host, facts, devices, spec.node, action)
     # An agent takes seconds to switch, and to see that it has; the node itself was heard until it was off.
     context.tick()
-    context.struck_at = max(context.struck_at, context.watcher.last_seen(order.node))
+    context.struck_at = max(context.struck_at, context.watcher.last_seen(spec.node))
 
 
-def describe_fault(order: DrillOrder, inputs: DrillInputs, drill_id: str) -> faults.Fault:
+def describe_fault(spec: DrillSpec, inputs: DrillInputs, drill_id: str) -> faults.Fault:
     """Return the fault that a node is to inject on itself."""
     return faults.Fault(
-        name=order.drill,
+        name=spec.drill,
         id=drill_id,
-        hold_s=order.hold_s,
-        links=(order.link,) if order.link else (),
-        name_of_guest=order.guest,
-        uuid=inputs.uuids.get(order.guest, ""),
-        percent=order.percent,
-        delay_ms=order.delay_ms,
-        target=order.node,
-        path=order.path,
-        size_mib=order.size_mib,
+        hold_s=spec.hold_s,
+        links=(spec.link,) if spec.link else (),
+        name_of_guest=spec.guest,
+        uuid=inputs.uuids.get(spec.guest, ""),
+        percent=spec.percent,
+        delay_ms=spec.delay_ms,
+        target=spec.node,
+        path=spec.path,
+        size_mib=spec.size_mib,
     )
 
 
@@ -114,7 +114,7 @@ def inject_on_node(context: DrillContext, node: str) -> float:
 
 
 def _request_fault(context: DrillContext, node: str, at: float) -> faults.InjectedFault:
-    fault = describe_fault(context.order, context.inputs, context.id)
+    fault = describe_fault(context.spec, context.inputs, context.id)
     request = NodeFault(node=node, fault=fault.replace(at=at + context.offsets.get(node, 0.0) if at else 0.0))
     return INJECT.call(context.access, node, request, timeout=ANSWER_LIMIT_S if at else LOGIN_TIMEOUT_S)
 
@@ -126,7 +126,7 @@ def _read_fault_time(
     if isinstance(answer, BaseException):
         is_refused = isinstance(answer, CallError) and answer.is_refusal
         # A target that is cut off cannot say any more that it is; nodes that are to be, at a moment, can.
-        can_answer = not context.drill.cuts_off or node != context.order.node
+        can_answer = not context.drill.cuts_off or node != context.spec.node
         if not isinstance(answer, CommandError) or is_refused or can_answer:
             raise answer
         context.report(f"{node}: no answer: {answer}")

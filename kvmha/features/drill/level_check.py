@@ -53,7 +53,7 @@ class LevelCheck:
         if context.drill.name not in FENCING_TESTS:
             return
         facts = fence_trials.gather_facts(context.host)
-        target = context.order.node
+        target = context.spec.node
         devices = self._find_switches(facts) if context.drill.name == POWER_CUT else self._find_watchdogs(facts)
         if not devices:
             return
@@ -65,15 +65,15 @@ class LevelCheck:
             context.access.run(target, *argv, timeout=LOGIN_TIMEOUT_S)
 
     def _find_switches(self, facts: Facts) -> Sequence[NodeFenceDevice]:
-        order = self.context.order
-        level = fence_trials.select_level(facts, order.node, self.context.access.here, order.level)
+        spec = self.context.spec
+        level = fence_trials.select_level(facts, spec.node, self.context.access.here, spec.level)
         if not any(map(_needs_mains, level.switches)):
-            devices = (device for each in fence_levels.list_levels(facts, order.node) for device in each.devices)
+            devices = (device for each in fence_levels.list_levels(facts, spec.node) for device in each.devices)
             self._unpowered = tuple(device.name for device in filter(_needs_mains, devices))
         return level.switches
 
     def _find_watchdogs(self, facts: Facts) -> Sequence[NodeFenceDevice]:
-        levels = fence_levels.list_levels(facts, self.context.order.node)
+        levels = fence_levels.list_levels(facts, self.context.spec.node)
         for device in fence_levels.get_configured(facts, (device for level in levels for device in level.switches)):
             if not device.address:
                 self.context.report(f"{device.id}: has no option ip and is not blocked, so no watchdog is proven")
@@ -152,7 +152,7 @@ class LevelCheck:
         if twice or (booted_at is not None and booted_at < context.struck_at):
             self._note_failure(": ".join((f"{target} ran on, while the cluster counted it as reset", *twice[:1])))
         # When its links return, a node that ran on learns of its fencing, and reboots too.
-        elif booted_at is not None and booted_at < context.struck_at + context.order.hold_s:
+        elif booted_at is not None and booted_at < context.struck_at + context.spec.hold_s:
             self.test = self.test.replace(result=PASSED)
         else:
             context.report(f"{target}: did not boot while it was cut off, so its watchdog is not proven (see --hold)")

@@ -46,19 +46,19 @@ def revert_orphaned(access: NodeAccess, *, is_confirmed: bool = False) -> tuple[
     messages = []
     for record in drill_store.find_unfinished(host):
         name = str(record["id"])
-        order = drill_store.parse_order(record["order"])
-        drill = catalogue.find_drill(order.drill)
+        spec = drill_store.parse_spec(record["order"])
+        drill = catalogue.find_drill(spec.drill)
         is_old = not is_confirmed and _check_age(host, record)
         _stop_commands(host, name)
         try:
             # A node has undone by itself what it did to itself, or has forgotten it with a reboot.
-            undone = () if is_old and drill.made_by == AT_NODE else revert.revert_fault(access, order)
-            revert.clean_up_failures(access, order)
+            undone = () if is_old and drill.made_by == AT_NODE else revert.revert_fault(access, spec)
+            revert.clean_up_failures(access, spec)
         except (CommandError, OSError) as error:
             raise _cannot_revert(name, error) from None
         drill_store.record_reverted(host, record)
         if "outcome" not in record:
-            drill_store.log_event(name, order, "has ended: its process died")
+            drill_store.log_event(name, spec, "has ended: its process died")
         reverted = ", ".join(undone) or "nothing to revert"
         reason = "not reverted at its end" if "outcome" in record else "its process died"
         messages.append(f"drill {name}: {reason}: {reverted}")
@@ -72,7 +72,7 @@ def describe_orphaned(host: Host, *, is_confirmed: bool = False) -> tuple[str, .
         if not is_confirmed:
             _check_age(host, record)
         try:
-            revert.check_revert(host, drill_store.parse_order(record["order"]))
+            revert.check_revert(host, drill_store.parse_spec(record["order"]))
         except CommandError as error:
             raise _cannot_revert(str(record["id"]), error) from None
     return tuple(f"drill {record['id']}: would be reverted" for record in records)
@@ -128,12 +128,12 @@ def guard_runner(access: NodeAccess) -> Iterator[str]:
 
 def _check_age(host: Host, record: dict[str, Any]) -> bool:
     """Tell whether a drill is old. Raises TooOld if an old one may have left a node off or in standby."""
-    order = drill_store.parse_order(record["order"])
+    spec = drill_store.parse_spec(record["order"])
     age = host.wall_clock() - _recorded_at(record)
-    drill = catalogue.find_drill(order.drill)
+    drill = catalogue.find_drill(spec.drill)
     if age > MAX_AGE_S and (drill.takes_node or drill.name == catalogue.DRAIN):
         raise TooOld(
-            f"drill {record['id']}: its process died {format_age(age)}; {order.node} may still be off or in standby",
+            f"drill {record['id']}: its process died {format_age(age)}; {spec.node} may still be off or in standby",
             advise("kvmha drill abort", "reverts that"),
         )
     return age > MAX_AGE_S

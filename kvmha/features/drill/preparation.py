@@ -7,12 +7,12 @@ from collections.abc import Iterable
 from kvmha.cluster.description import cluster_yaml
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.downtime import write_check
-from kvmha.cluster.downtime.drill_records import NODE, Drill, DrillOrder, Prediction
+from kvmha.cluster.downtime.drill_records import NODE, Drill, DrillSpec, Prediction
 from kvmha.cluster.state import cluster_source, node_report, preconditions, service_targets
 from kvmha.cluster.state.cluster_source import ClusterFiles, Source
 from kvmha.cluster.state.guest_identity import read_guest_identity
 from kvmha.errors import UserError, no_such
-from kvmha.features.drill import catalogue, drill_order
+from kvmha.features.drill import catalogue, drill_spec
 from kvmha.features.drill.cluster_watch import ClusterNames
 from kvmha.features.drill.context import DrillInputs
 from kvmha.features.drill.request import DrillRequest
@@ -31,7 +31,7 @@ class Prepared(Record):
     """A drill that is ready to run, if its gates are open."""
 
     drill: Drill
-    order: DrillOrder
+    order: DrillSpec
     snapshot: ClusterSnapshot
     inputs: DrillInputs
     gates: tuple[Gate, ...]
@@ -57,21 +57,21 @@ def prepare_drill(request: DrillRequest, host: Host) -> Prepared:
         undeclared = [node.name for node in snapshot.members if node.memory_mib is None]
         snapshot = node_report.with_reported_memory(snapshot, node_report.query_reports(host, undeclared))
         check_own_name(access.here, [node.name for node in snapshot.members])
-        order = drill_order.make_order(request, drill, snapshot, host, access.here)
-        expected = drill_order.predict(host, source, drill, order, folder)
+        spec = drill_spec.make_spec(request, drill, snapshot, host, access.here)
+        expected = drill_spec.predict(host, source, drill, spec, folder)
     surroundings = preconditions.gather_surroundings(access, wanted, snapshot)
     surroundings = surroundings.replace(tests_fencing=drill.name in catalogue.FENCING_TESTS)
     # In a drill of one node, faults on other nodes take none of them away.
-    targets = (order.node,) if drill.aim == NODE else order.targets
+    targets = (spec.node,) if drill.aim == NODE else spec.targets
     gates = drill_gates.join_gates(
         drill_gates.check_gates(
             snapshot, surroundings, target=target, takes_node=drill.takes_node, may_harm=drill.is_destructive
         )
         for target in targets
     )
-    inputs = _gather_inputs(request, host, source, snapshot, order, expected)
-    gates = (*gates, drill_order.check_targets(access, drill, order, inputs))
-    return Prepared(drill=drill, order=order, snapshot=snapshot, inputs=inputs, gates=gates)
+    inputs = _gather_inputs(request, host, source, snapshot, spec, expected)
+    gates = (*gates, drill_spec.check_targets(access, drill, spec, inputs))
+    return Prepared(drill=drill, order=spec, snapshot=snapshot, inputs=inputs, gates=gates)
 
 
 def check_own_name(here: str, names: list[str]) -> None:
@@ -96,7 +96,7 @@ def _gather_inputs(
     host: Host,
     source: Source,
     snapshot: ClusterSnapshot,
-    order: DrillOrder,
+    spec: DrillSpec,
     expected: Prediction,
 ) -> DrillInputs:
     cib = cib_reader.parse(source.text)
@@ -115,7 +115,7 @@ def _gather_inputs(
     written = tuple(write_check.parse_service(text) for text in request.writes)
     for option, targets in (("--watch", watched), ("--writes", written)):
         _check_names(option, (resource.name for resource in targets), (*guests, *addresses.values()))
-    elsewhere = [node.name for node in snapshot.members if node.is_usable and node.name != order.node]
+    elsewhere = [node.name for node in snapshot.members if node.is_usable and node.name != spec.node]
     return DrillInputs(
         nodes=tuple(node.name for node in snapshot.members),
         cluster=snapshot.cluster,

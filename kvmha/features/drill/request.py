@@ -6,7 +6,7 @@ from kvmha.record import Record
 
 
 class DrillRequest(Record):
-    """The options of kvmha drill plan and run, as they were typed; ``drill_order`` checks them."""
+    """The options of kvmha drill plan and run, as they were typed; ``drill_spec`` checks them."""
 
     drill: str
     node: str | None = None

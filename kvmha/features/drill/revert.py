@@ -13,7 +13,7 @@ from kvmha.cluster.downtime.drill_records import (
     FENCED,
     LEFT,
     POWER,
-    DrillOrder,
+    DrillSpec,
 )
 from kvmha.cluster.state import fence_trials
 from kvmha.cluster.state.fence_trials import PowerUnknown
@@ -41,43 +41,41 @@ UP_STATES = (*systemctl.BOOTED_STATES, *systemctl.BOOTING_STATES)
 """The states of a node that is not on its way down."""
 
 
-def revert_fault(access: NodeAccess, order: DrillOrder) -> tuple[str, ...]:
+def revert_fault(access: NodeAccess, spec: DrillSpec) -> tuple[str, ...]:
     """Revert a drill's fault; return what was reverted. Raises CommandError, UserError, OSError."""
-    drill = catalogue.find_drill(order.drill)
+    drill = catalogue.find_drill(spec.drill)
     if drill.made_by == POWER:
-        return _switch_on(access, order.node, order.level)
+        return _switch_on(access, spec.node, spec.level)
     if drill.made_by == COMMANDS or drill.hunts:
-        remove_orphaned_moves(access.host, order.guests or (order.guest,), timeout=order.limit_s)
+        remove_orphaned_moves(access.host, spec.guests or (spec.guest,), timeout=spec.limit_s)
     if drill.name == DRAIN:
-        return _leave_standby(access, order.node)
+        return _leave_standby(access, spec.node)
     if drill.name == ROLLING_REBOOT:
-        return _revert_on_each(
-            order, lambda node: _recover_shutdown(access, order, node) + _leave_standby(access, node)
-        )
+        return _revert_on_each(spec, lambda node: _recover_shutdown(access, spec, node) + _leave_standby(access, node))
     if drill.made_by == COMMANDS:
         return ()
     if drill.leads_to == LEFT:
-        return _recover_shutdown(access, order, order.node)
+        return _recover_shutdown(access, spec, spec.node)
     is_fenced = drill.leads_to in (FENCED, ENDURED)
     # Its fence devices have to be reached again before it can be switched on by them.
     undone = _revert_on_each(
-        order, lambda node: _revert_on_node(access, order, node, is_fenced=is_fenced), last=order.node
+        spec, lambda node: _revert_on_node(access, spec, node, is_fenced=is_fenced), last=spec.node
     )
     if undone and drill.name in faults.OUTLIVE_BOOT:
         # Had the node booted meanwhile, the others would have met it as it was, and given the connection up again.
-        _revert_on_each(order, lambda node: _adjust_drbd(access, node))
+        _revert_on_each(spec, lambda node: _adjust_drbd(access, node))
     return undone
 
 
-def clean_up_failures(access: NodeAccess, order: DrillOrder) -> None:
+def clean_up_failures(access: NodeAccess, spec: DrillSpec) -> None:
     """Clean up the failures that a drill has caused in the cluster's status. Raises CommandError, UserError."""
-    fails = catalogue.find_drill(order.drill).fails
-    names: tuple[str, ...] = (order.guest,) if fails == FAILS_GUEST else ()
+    fails = catalogue.find_drill(spec.drill).fails
+    names: tuple[str, ...] = (spec.guest,) if fails == FAILS_GUEST else ()
     where: tuple[str, ...] = ()
     if fails in (FAILS_FENCING, FAILS_FENCING_THERE):
         facts = fence_trials.gather_facts(access.host)
-        targets = (order.node,) if fails == FAILS_FENCING else facts.member_names
-        where = ("--node", order.node) if fails == FAILS_FENCING_THERE else ()
+        targets = (spec.node,) if fails == FAILS_FENCING else facts.member_names
+        where = ("--node", spec.node) if fails == FAILS_FENCING_THERE else ()
         names = tuple(device.id for node in targets for level in facts.fencing_of(node) for device in level)
     clean_up_resources(access.host, names, *where)
 
@@ -89,12 +87,12 @@ def clean_up_resources(host: Host, names: tuple[str, ...], *where: str) -> None:
 
 
 def _revert_on_each(
-    order: DrillOrder, revert_on_node: Callable[[str], tuple[str, ...]], *, last: str = ""
+    spec: DrillSpec, revert_on_node: Callable[[str], tuple[str, ...]], *, last: str = ""
 ) -> tuple[str, ...]:
     """Revert the fault on every node, even if it fails on one; raise the first error."""
     reverted: list[str] = []
     failed: list[Exception] = []
-    for node in sorted(order.targets, key=lambda node: node == last):
+    for node in sorted(spec.targets, key=lambda node: node == last):
         try:
             reverted += revert_on_node(node)
         except (CommandError, UserError, OSError) as error:
@@ -134,13 +132,13 @@ def _switch_on_fenced(access: NodeAccess, node: str) -> tuple[str, ...]:
         return ()
 
 
-def _recover_shutdown(access: NodeAccess, order: DrillOrder, node: str) -> tuple[str, ...]:
+def _recover_shutdown(access: NodeAccess, spec: DrillSpec, node: str) -> tuple[str, ...]:
     """Switch a node on that went off; one that is on its way down is waited for, since it would be off afterwards. One
     that is up may have been told a moment ago to go down, and is told that it need not.
     """
     reverted: tuple[str, ...] | None = None
     state = ""
-    for _ in access.host.poll(order.limit_s, POLL_INTERVAL_S):
+    for _ in access.host.poll(spec.limit_s, POLL_INTERVAL_S):
         # The shutdown may have begun just before its revert: so the node is checked once more, at once.
         for _check in range(2):
             switched_on = _switch_on(access, node)
@@ -183,10 +181,10 @@ def _leave_standby(access: NodeAccess, name: str) -> tuple[str, ...]:
     return (f"{name} has left standby",) if is_standby else ()
 
 
-def check_revert(host: Host, order: DrillOrder) -> None:
+def check_revert(host: Host, spec: DrillSpec) -> None:
     """Raise CommandError if it is known beforehand that ``revert_fault`` would fail."""
-    if order.drill == DRAIN:
-        _check_majority(LiveCluster(host).find_status(), order.node)
+    if spec.drill == DRAIN:
+        _check_majority(LiveCluster(host).find_status(), spec.node)
 
 
 def _check_majority(status: crm_mon.ClusterStatus | None, name: str) -> None:
@@ -195,11 +193,11 @@ def _check_majority(status: crm_mon.ClusterStatus | None, name: str) -> None:
         raise CommandError((f"{name}:",), "may still be in standby: the node that runs the drill has no majority")
 
 
-def _revert_on_node(access: NodeAccess, order: DrillOrder, node: str, *, is_fenced: bool) -> tuple[str, ...]:
+def _revert_on_node(access: NodeAccess, spec: DrillSpec, node: str, *, is_fenced: bool) -> tuple[str, ...]:
     """Have the node undo it; one that is cut off does so by its timer, and one that was fenced has forgotten it."""
     host = access.host
     # Where a boot does not revert it, wait for a node that is booting.
-    timeout_s = order.limit_s if order.drill in faults.OUTLIVE_BOOT else order.hold_s + faults.GRACE_S + MARGIN_S
+    timeout_s = spec.limit_s if spec.drill in faults.OUTLIVE_BOOT else spec.hold_s + faults.GRACE_S + MARGIN_S
     reason = ""
     for _ in host.poll(timeout_s, POLL_INTERVAL_S):
         try:
@@ -208,7 +206,7 @@ def _revert_on_node(access: NodeAccess, order: DrillOrder, node: str, *, is_fenc
             reason = str(error)
         if is_fenced and _was_lost(host, node):
             return _switch_on_fenced(access, node)
-    message = about(node, f"cannot request the revert of {order.drill}: {reason}")
+    message = about(node, f"cannot request the revert of {spec.drill}: {reason}")
     raise UserError(
         message, f"a timer on {node} reverts the fault", "run " + advise("kvmha drill abort") + " later to check"
     )

@@ -18,8 +18,8 @@ from kvmha.cluster.downtime.drill_records import (
     PASSED,
     SURVIVED,
     UNDISTURBED,
-    DrillOrder,
     DrillResult,
+    DrillSpec,
     Outcome,
 )
 from kvmha.cluster.downtime.write_check import Writers
@@ -59,14 +59,14 @@ class DrillRunner:
         self,
         host: Host,
         access: NodeAccess,
-        order: DrillOrder,
+        spec: DrillSpec,
         inputs: DrillInputs,
         print_message: Callable[[str], None],
     ) -> None:
         self.host = host
         self.access = access
         self.inputs = inputs
-        self.context = DrillContext(host, access, order, inputs, print_message)
+        self.context = DrillContext(host, access, spec, inputs, print_message)
         self._level_check = LevelCheck(self.context)
         self.journals = ""
         """Of all nodes, for people, once it is over."""
@@ -81,7 +81,7 @@ class DrillRunner:
         with (
             self._interruption,
             ObserverStreams(self.access, names, *OBSERVER) as streams,
-            Clients(self.inputs.targets, interval_s=context.order.every_s) as context.clients,
+            Clients(self.inputs.targets, interval_s=context.spec.every_s) as context.clients,
             Writers(self.inputs.writes, context.id) as writers,
         ):
             watcher = context.watcher = cluster_watch.ClusterWatch(self.host, streams, self.inputs.known)
@@ -130,7 +130,7 @@ class DrillRunner:
         stalls = self.context.clients.stalls
         return Outcome(
             id=context.id,
-            order=context.order,
+            order=context.spec,
             cluster=self.inputs.cluster,
             version=kvmha.__version__,
             begun_at=0.0,
@@ -245,23 +245,23 @@ class DrillRunner:
     def _revert(self) -> None:
         """Revert the fault without interruption; signals are handled afterwards."""
         context = self.context
-        order = self.context.order
+        spec = self.context.spec
         self._interruption.defer()
         if context.command_pid:
             # The command of a move aborts it; ^C would not do, which a shell has its background ignore.
             self.host.kill(context.command_pid, SIGTERM, still=lambda: True, wait=60.0)
             self.host.wait(context.command_pid, timeout=1.0)
             context.command_pid = 0
-        for text in revert.revert_fault(self.access, order):
+        for text in revert.revert_fault(self.access, spec):
             context.undone_at = self.host.wall_clock()
             context.report(f"reverted: {text}")
-        revert.clean_up_failures(self.access, order)
+        revert.clean_up_failures(self.access, spec)
         context.record_step(drill_store.UNDONE)
 
     def _clean_up_failures(self) -> None:
         """Clean up what was asked while the fault lasted, and failed only when somebody could note it again."""
         try:
-            revert.clean_up_failures(self.access, self.context.order)
+            revert.clean_up_failures(self.access, self.context.spec)
             self._level_check.clean_up_controllers()
         except (CommandError, UserError) as error:
             self.context.report(f"cannot clean up failures: {error}")
@@ -281,12 +281,12 @@ class DrillRunner:
                 or effect.find_outdated_disks(context)
                 or effect.find_silent_client(context)
             )
-            node = watcher.status.node(context.order.node) if watcher.status is not None else None
+            node = watcher.status.node(context.spec.node) if watcher.status is not None else None
             is_there = node is not None and node.is_online and context.drill.takes_node
             if is_there and context.back_at is None and effect.was_fenced(context):
                 context.back_at = self.host.wall_clock()
-                context.report(f"{context.order.node} is back")
-                if context.order.drill == POWER_CUT:
+                context.report(f"{context.spec.node} is back")
+                if context.spec.drill == POWER_CUT:
                     self._clean_up_failures()
             return not problem[0]
 

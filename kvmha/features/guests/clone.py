@@ -9,7 +9,7 @@ from kvmha.actions.admission import definition
 from kvmha.actions.guest_config import change, guest_fields, guest_networks, guest_processor, machine_fields
 from kvmha.actions.guest_config.addition import Addition
 from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests
-from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest
+from kvmha.actions.guest_config.pool_guest import DiskRequest, PoolGuest
 from kvmha.errors import UserError
 from kvmha.features.guests import clone_copy, first_boot
 from kvmha.features.guests.clone_origin import Origin, query_stamp
@@ -48,8 +48,8 @@ NEW_HOST_KEYS = "#cloud-config\nssh_deletekeys: true\n"
 KEEP_IDENTITY = "--keep-identity"
 
 
-class CloneOrder(Record):
-    """What ``kvmha guest clone`` is told."""
+class CloneRequest(Record):
+    """The arguments of ``kvmha guest clone``."""
 
     origin: str
     name: str
@@ -69,37 +69,37 @@ class Clone(Record):
     """What its system has as its origin has it."""
 
 
-def clone_guest(host: Host, order: CloneOrder, options: ChangeOptions) -> Clone:
+def clone_guest(host: Host, request: CloneRequest, options: ChangeOptions) -> Clone:
     """Make a clone, or continue with that. Raises UserError, CommandError."""
-    values, fields = guest_fields.split_arguments(order.name, order.arguments, machine_fields.OF_CLONE)
-    if order.name == order.origin:
-        raise UserError(about(order.name, "is the name of the original guest (choose a new name)"))
-    if order.keeps_identity and (field := next((field for field in FIELDS if field in values), "")):
+    values, fields = guest_fields.split_arguments(request.name, request.arguments, machine_fields.OF_CLONE)
+    if request.name == request.origin:
+        raise UserError(about(request.name, "is the name of the original guest (choose a new name)"))
+    if request.keeps_identity and (field := next((field for field in FIELDS if field in values), "")):
         raise UserError(f"--keep-identity: cannot be used with {field}, as cloud-init then renews the identity")
     for program, users in ((xorriso.PROGRAM, FIELDS), (openssl.PROGRAM, ["password-file"])):
         if values.keys() & users and host.which(program) is None:
             raise UserError(f"not installed: {program}", advise_install(host.which, program))
-    seed = Seed(host, order.name, values, options.report, NEW_MACHINE_ID)
-    arguments = (f"origin={order.origin}", *order.arguments)
+    seed = Seed(host, request.name, values, options.report, NEW_MACHINE_ID)
+    arguments = (f"origin={request.origin}", *request.arguments)
     with (
-        claim_guests(host, options, order.name, details=f"of {order.origin}") as (operation, store),
+        claim_guests(host, options, request.name, details=f"of {request.origin}") as (operation, store),
         contextlib.ExitStack() as origin,
     ):
-        change.read_kept_definition(store.live.document, order.origin)
-        guest = PoolGuest(operation, store, order.name, "clone", arguments, fields)
+        change.read_kept_definition(store.live.document, request.origin)
+        guest = PoolGuest(operation, store, request.name, "clone", arguments, fields)
         guest.pools.storage(values.get("pool", ""))
-        origin.enter_context(guest.pools.hold(order.origin, options.command))
+        origin.enter_context(guest.pools.hold(request.origin, options.command))
         guest.read_cluster()
-        source = order.origin
-        stamp = query_stamp(store, order.origin)
-        # Without fields the files count among the options, as earlier releases have noted such an order.
+        source = request.origin
+        stamp = query_stamp(store, request.origin)
+        # Without fields the files count among the options, as earlier releases have noted such a request.
         files = {} if seed.has_fields else seed.describe_files()
         if seed.has_fields:
             source += " or a file for cloud-init"
             stamp = stamp and repr((stamp, seed.describe()))
-        guest.set_source(source, stamp, (*files.values(), *([KEEP_IDENTITY] if order.keeps_identity else [])))
+        guest.set_source(source, stamp, (*files.values(), *([KEEP_IDENTITY] if request.keeps_identity else [])))
         added = guest.find_added(has_seed_as_options=bool(files))
-        return Clone(addition=added) if added else _Cloning(guest, order, values, fields, seed).run(origin.close)
+        return Clone(addition=added) if added else _Cloning(guest, request, values, fields, seed).run(origin.close)
 
 
 class _Cloning:
@@ -108,19 +108,19 @@ class _Cloning:
     def __init__(
         self,
         guest: PoolGuest,
-        order: CloneOrder,
+        request: CloneRequest,
         values: Mapping[str, str],
         fields: Sequence[str],
         seed: Seed,
     ) -> None:
         self._guest = guest
-        self._order = order
+        self._request = request
         self._seed = seed
         self._has_seed = not seed.is_empty
         self._host = guest.host
         self._options = guest.options
         self._name = guest.name
-        self._origin = Origin(guest.store, order.origin)
+        self._origin = Origin(guest.store, request.origin)
         self._networks = guest_networks.parse_networks(self._name, values.get("network", ""))
         machine = with_networks(new_machine.as_clone(self._origin.xml, self._name), self._networks)
         machine = new_machine.with_panic_device(machine)
@@ -134,16 +134,17 @@ class _Cloning:
             disk is not None and pool in ("", disk.pool) and guest.pools.storage(disk.pool).can_capture
             for disk in self._sources.values()
         )
-        guest.plan(self._order_disks(pool))
+        guest.plan(self._list_new_disks(pool))
         if self._is_captured:
             for source in filter(None, self._sources.values()):
                 guest.pools.storage(source.pool).refuse_out_of_step(source, is_captured=True)
         self._planned = guest.check(self._machine)
         if self._has_seed:
             first_boot.refuse_no_memory(self._host, self._name, self._planned.definition.memory_mib)
-        elif not order.keeps_identity and self._find_obstacle():
+        elif not request.keeps_identity and self._find_obstacle():
+            problem = f"would have the ssh host keys and machine-id of {request.origin}: no libguestfs here"
             raise UserError(
-                about(self._name, f"would have the ssh host keys and machine-id of {order.origin}: no libguestfs here"),
+                about(self._name, problem),
                 advise_install(self._host.which, "python3-guestfs"),
                 f"{KEEP_IDENTITY} clones them too",
             )
@@ -156,16 +157,16 @@ class _Cloning:
             sources[target] = source if source is not None and source.pool in self._guest.pools.names else None
         return sources
 
-    def _order_disks(self, pool: str) -> Sequence[DiskOrder]:
+    def _list_new_disks(self, pool: str) -> Sequence[DiskRequest]:
         if self._is_captured:
             return [
-                DiskOrder(target=target, size=source.size, pool=source.pool, origin=source.source)
+                DiskRequest(target=target, size=source.size, pool=source.pool, origin=source.source)
                 for target, source in self._sources.items()
                 if source is not None
             ]
         sizes = clone_copy.measure_disks(self._origin)
         return [
-            DiskOrder(
+            DiskRequest(
                 target=target,
                 size=sizes[target][0],
                 needed=sizes[target][1],
@@ -197,14 +198,14 @@ class _Cloning:
         reason = self._find_reason_to_stay_stopped(not_renewed)
         if reason:
             self._options.report(f"{self._name}: " + reason)
-        addition = guest.add(xml, is_stopped=self._order.is_stopped or bool(reason))
+        addition = guest.add(xml, is_stopped=self._request.is_stopped or bool(reason))
         return Clone(addition=addition, not_renewed=not_renewed)
 
     def _find_reason_to_stay_stopped(self, not_renewed: Sequence[str]) -> str:
         origin = self._origin
-        if self._order.is_stopped or not not_renewed:
+        if self._request.is_stopped or not not_renewed:
             return ""
-        if HOST_KEYS in not_renewed and not self._order.keeps_identity:
+        if HOST_KEYS in not_renewed and not self._request.keeps_identity:
             start = advise(f"kvmha guest start {self._name}", condition="if it may run with that, run")
             return with_remedy(f"stays stopped, as it may have the identity of {origin.name}", start)
         return guest_networks.find_reason_to_stay_stopped(self._name, origin.name, origin.xml, self._networks)
@@ -263,7 +264,7 @@ class _Cloning:
 
     def _find_obstacle(self) -> str:
         """Return why the files of the clone's system are left as they are, whatever system it is."""
-        if self._order.keeps_identity:
+        if self._request.keeps_identity:
             return KEEP_IDENTITY
         try:
             guestfs.import_binding()
@@ -306,7 +307,7 @@ class _Cloning:
         medium = first_boot.make_seed(host, identity, self._seed.list_files(xml, system.cloud_init.user, more))
         try:
             machine = new_machine.with_seed_alone(xml, medium)
-            first_boot.run(host, identity, machine, self._options.report, timeout=self._order.timeout_s)
+            first_boot.run(host, identity, machine, self._options.report, timeout=self._request.timeout_s)
         finally:
             host.remove(medium)
         if firmware is not None:

@@ -27,7 +27,7 @@ from kvmha.remedy import about, advise
 from kvmha.storage import copier, layers
 from kvmha.storage.copier import DiskImage
 from kvmha.tools.libvirt import safeguards
-from kvmha.tools.libvirt.backup import BEGIN_LIMIT, BackupOrder, GuestBackup, scratch_path, socket_path
+from kvmha.tools.libvirt.backup import BEGIN_LIMIT, GuestBackup, JobRequest, scratch_path, socket_path
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import qemu_nbd, qemu_process
 
@@ -166,7 +166,7 @@ class _BackupJob:
     def _start_job(self) -> None:
         frozen = FrozenGuest(self._host, self._libvirt, self._guest, LIBVIRT_URI)
         with frozen if self._origin.can_freeze() else contextlib.nullcontext():
-            self._libvirt.start_backup(self._guest, BackupOrder(disks=self._disks, folder=self._folder, prefix=PREFIX))
+            self._libvirt.start_backup(self._guest, JobRequest(disks=self._disks, folder=self._folder, prefix=PREFIX))
         self._origin.was_frozen = frozen.was_frozen
 
     def _end(self) -> None:

@@ -14,7 +14,7 @@ from kvmha.actions.guest_config import change, guest_ports, guest_processor, liv
 from kvmha.actions.guest_config.addition import Addition, add_planned
 from kvmha.actions.guest_config.change import GuestChange
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
-from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
+from kvmha.actions.guest_config.pool_guest import DiskRequest, PoolGuest, refuse_known_guest
 from kvmha.actions.images import catalog
 from kvmha.actions.images.formats import DiskFile
 from kvmha.actions.pools import held_disks
@@ -194,7 +194,7 @@ class _Creation:
         needed = new_disk.measure_data(host, new.image, image.image_format) if image else 0
         machine = _make_fitting_machine(store, new, image, virt_install.STAND_IN, "raw", is_file=True)
         (target,) = parse_hard_disks(machine)
-        guest.plan([DiskOrder(target=target, size=new.pool_size, pool=new.pool, needed=needed)])
+        guest.plan([DiskRequest(target=target, size=new.pool_size, pool=new.pool, needed=needed)])
         planned = guest.check(machine, guest_processor.list_kvm_objections(store, new.name, machine))
         if not guest.is_filled:
             self._plan_boot(planned)

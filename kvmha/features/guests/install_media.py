@@ -10,7 +10,7 @@ from typing import Any
 from kvmha.actions.admission import libvirt_access
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
 from kvmha.actions.images import catalog, node_copies
-from kvmha.actions.images.add import ImageOrder, add_image
+from kvmha.actions.images.add import ImageRequest, add_image
 from kvmha.actions.images.remove import remove_image
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
@@ -83,12 +83,12 @@ def copy_files(store: GuestStore, new: NewGuest, fields: Iterable[str]) -> NewGu
     host = store.host
     options = store.options
     for field in fields:
-        order = ImageOrder(source=getattr(new, field), name=name_copy(new.name, field), made_for=new.name)
-        if _is_copy(store.live.records, order.name, new.name):
+        request = ImageRequest(source=getattr(new, field), name=name_copy(new.name, field), made_for=new.name)
+        if _is_copy(store.live.records, request.name, new.name):
             # An earlier attempt has left it, perhaps of another file; adding refuses that if it is still in use.
             with contextlib.suppress(UserError):
-                remove_image(host, order.name, options)
-        copy: dict[str, Any] = {field: add_image(host, order, options).image.path}
+                remove_image(host, request.name, options)
+        copy: dict[str, Any] = {field: add_image(host, request, options).image.path}
         new = new.replace(**copy)
     return new
 

@@ -150,7 +150,7 @@ def finish(
 def _wait_for_end(
     host: Host, new: NewGuest, listeners: Listeners, timeout_s: float, *, is_stopped: bool
 ) -> tuple[str, str]:
-    """Return how and where the installation has ended; a guest that is to stop has its order. Raises UserError."""
+    """Return how and where the installation has ended; the stop of a guest is requested if due. Raises UserError."""
     name = new.name
     asked_at = host.now()
     for _ in host.poll(timeout_s, POLL_S):
@@ -158,7 +158,7 @@ def _wait_for_end(
         if ending and not _is_being_stopped(host, name, node):
             if ending == guest_events.POWER_OFF or is_stopped:
                 # At once: the next monitor would count a failure, and start the guest again.
-                LiveCluster(host).edit(functools.partial(_order_stop, name))
+                LiveCluster(host).edit(functools.partial(_request_stop, name))
             return ending, node
         if host.now() >= asked_at + CLUSTER_POLL_S:
             asked_at = host.now()
@@ -178,7 +178,7 @@ def _wait_for_end(
     )
 
 
-def _order_stop(name: str, root: cib.Element) -> None:
+def _request_stop(name: str, root: cib.Element) -> None:
     target_role.write(root, name, target_role.STOPPED)
 
 

@@ -47,11 +47,11 @@ LONGEST_NAME = 200
 """libvirt and the agent make names of files of it."""
 
 
-class Copies(Protocol):
+class GuestArchive(Protocol):
     """What is kept of guests outside the cluster, under their names."""
 
     def find_objections(self, old: str, new: str) -> list[str]:
-        """Return what speaks against the new name. Raises UserError if the copies could not follow."""
+        """Return what speaks against the new name. Raises UserError if the archive could not follow."""
 
     def follow(self, old: str, new: str, at: float) -> None:
         """Give what was made until a moment to the new name; it may be called again. Raises UserError, CommandError."""
@@ -66,7 +66,7 @@ class Renaming(Record):
     """What keeps the old name."""
 
 
-def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies: Copies) -> Renaming:
+def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, archive: GuestArchive) -> Renaming:
     """Rename a guest. Raises UserError, CommandError."""
     with claim_guests(host, options, old, new, order=old) as (operation, store):
         live = store.live.document
@@ -74,7 +74,7 @@ def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies:
         is_continued = bool(begun)
         at = (begun[0].since if begun else None) or host.wall_clock()
         edit = functools.partial(_edit, store=store, old=old, new=new, at=at)
-        after = live if is_continued else _check(store, old, new, edit, copies)
+        after = live if is_continued else _check(store, old, new, edit, archive)
         renaming = Renaming(
             guest=new, previous=old, notes=() if is_continued else tuple(_list_notes(store, after, old, new))
         )
@@ -87,7 +87,7 @@ def rename_guest(host: Host, old: str, new: str, options: ChangeOptions, copies:
         operation.remedy = "renamed, but not yet all its backups and snapshots: " + advise(
             f"kvmha guest rename {old} {new}", "continues"
         )
-        copies.follow(old, new, at)
+        archive.follow(old, new, at)
         store.live.edit(lambda root: own_properties.put(root, RENAMES, new, ""))
         if is_continued and live.records.resource(old) is not None:
             operation.remedy = "choose another name"
@@ -105,7 +105,7 @@ def _is_domain_renamed(live: Document, after: Document, old: str, new: str) -> b
     return find_guest(after.records, new).params.get("domain") != find_guest(live.records, old).params.get("domain")
 
 
-def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None], copies: Copies) -> Document:
+def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None], archive: GuestArchive) -> Document:
     """Return the configuration after the renaming. Raises UserError."""
     host = store.host
     live = store.live
@@ -123,7 +123,7 @@ def _check(store: GuestStore, old: str, new: str, edit: Callable[[Element], None
     if is_domain_renamed and params.get("snapshot") and host.exists(f"{params['snapshot']}/{old}.state"):
         remedy = f"to discard it, remove {params['snapshot']}/{old}.state"
         raise UserError(about(old, "has saved memory, which cannot be resumed under another name"), remedy)
-    objections = [*copies.find_objections(old, new), *_find_patterns(live.document, old, new)]
+    objections = [*archive.find_objections(old, new), *_find_patterns(live.document, old, new)]
     if is_domain_renamed:
         objections += node_objections.find_objections(
             host,

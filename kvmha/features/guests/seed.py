@@ -61,7 +61,7 @@ class Seed:
         return {"user-data": first_boot.combine_user_data(*self._user_data, *self._more), **self._network}
 
     def describe(self) -> list[object]:
-        """Return what is the same for the same order, on any node. The cluster keeps its digest, so no password."""
+        """Return what is the same for the same request, on any node. The cluster keeps its digest, so no password."""
         return [*sorted(self.describe_files().items()), *([self._login] if self.has_fields else [])]
 
     def refuse_no_interface(self, machine: str) -> None:

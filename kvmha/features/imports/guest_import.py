@@ -50,8 +50,8 @@ from kvmha.tools.qemu import qemu_img, uefi_variables
 OWN_FIELDS = ("pool", "network", "boot", "firmware", "interfaces", *guest_processor.FIELDS)
 
 
-class ImportOrder(Record):
-    """What an import is told."""
+class ImportRequest(Record):
+    """The arguments of an import."""
 
     source: str
     arguments: tuple[str, ...] = ()
@@ -73,20 +73,20 @@ class ImportOutcome(Record):
     has_failed_trial: bool = False
 
 
-def import_guest(host: Host, order: ImportOrder, options: ChangeOptions) -> ImportOutcome:
+def import_guest(host: Host, request: ImportRequest, options: ChangeOptions) -> ImportOutcome:
     """Import a guest, or continue with that. Raises UserError, CommandError."""
     if host.which(qemu_img.PROGRAM) is None:
         raise UserError(f"not installed: {qemu_img.PROGRAM}", advise_install(host.which, "qemu-utils"))
     with contextlib.ExitStack() as stack:
         operation = stack.enter_context(
-            operate(host, options.command, details=order.source, is_dry_run=options.is_dry_run)
+            operate(host, options.command, details=request.source, is_dry_run=options.is_dry_run)
         )
         store = GuestStore(LiveCluster(host).require(), options)
-        with _refusing(hide_logins(order.source)):
+        with _refusing(hide_logins(request.source)):
             source = sources.open_source(
-                host, order.source, stack, lambda line: options.report(printable(f"{order.source}: {line}"))
+                host, request.source, stack, lambda line: options.report(printable(f"{request.source}: {line}"))
             )
-            run = _Import(operation, store, source, order)
+            run = _Import(operation, store, source, request)
             # Only the source tells the guest's name.
             stack.enter_context(operate(host, options.command, run.guest.name))
             run.guest.read_cluster()
@@ -111,15 +111,15 @@ def _refusing(subject: str) -> Iterator[None]:
 class _Import:
     """Its methods are called in their order here."""
 
-    def __init__(self, operation: Operation, store: GuestStore, source: Source, order: ImportOrder) -> None:
+    def __init__(self, operation: Operation, store: GuestStore, source: Source, request: ImportRequest) -> None:
         self._host = store.host
         self._options = store.options
         self._source = source
-        self._order = order
-        names = [word.partition("=")[2] for word in order.arguments if word.startswith("name=")]
+        self._request = request
+        names = [word.partition("=")[2] for word in request.arguments if word.startswith("name=")]
         self._name = names[0] if names else definition.resource_name(source.machine.name)
-        words = [word for word in order.arguments if not word.startswith("name=")]
-        guest_fields.split_arguments(self._name, order.arguments, (*OWN_FIELDS, "name"))
+        words = [word for word in request.arguments if not word.startswith("name=")]
+        guest_fields.split_arguments(self._name, request.arguments, (*OWN_FIELDS, "name"))
         values, fields = guest_fields.split_arguments(self._name, words, OWN_FIELDS)
         self._processor = {field: values[field] for field in guest_processor.FIELDS if field in values}
         guest_processor.refuse_bad_values(self._name, values)
@@ -150,24 +150,24 @@ class _Import:
         return bootable[0] if bootable and all(bootable) else self._source.machine.system
 
     def is_added(self) -> bool:
-        """Tell whether the same order has added the guest from the source as it is. Raises UserError for any other."""
+        """Tell whether the same request has added the guest from the source as it is. Raises UserError for another."""
         live = self.guest.store.live
         name = self._name
         kept = change.read_definitions(live.root).get(name)
         if kept and live.records.resource(name) and definition.parse(kept.xml, name).uuid == self._machine.uuid:
             self._source.open_disks()
-            self._note_order(self._source.query_stamp(), has_passed=self._order.is_tried)
-            self.guest.refuse_other_order(
-                other="with other arguments" + (", or has not passed --try" if self._order.is_tried else "")
+            self._note_request(self._source.query_stamp(), has_passed=self._request.is_tried)
+            self.guest.refuse_other_request(
+                other="with other arguments" + (", or has not passed --try" if self._request.is_tried else "")
             )
             self._options.report(f"{name}: exists already, made by the same command from the same source")
             return True
         refuse_known_guest(self._host, live.document, name)
         return False
 
-    def _note_order(self, stamp: str, *, has_passed: bool) -> None:
-        options = (["--as-is"] if self._order.is_as_is else []) + (["--try"] if has_passed else [])
-        self.guest.set_source("its source", stamp, (*self._order.arguments, *options))
+    def _note_request(self, stamp: str, *, has_passed: bool) -> None:
+        options = (["--as-is"] if self._request.is_as_is else []) + (["--try"] if has_passed else [])
+        self.guest.set_source("its source", stamp, (*self._request.arguments, *options))
 
     def check(self) -> None:
         """Make all checks, the quick ones first, and report what the guest becomes."""
@@ -190,7 +190,7 @@ class _Import:
         guest.plan_copies(disks, self._stamp_copies(), self._pool, converts=self._converts)
         objections = (*source.objections, *guest_processor.list_kvm_objections(guest.store, self._name, self._xml))
         self._planned = planned = guest.check(self._xml, objections)
-        if self._order.is_tried:
+        if self._request.is_tried:
             copy = trial_boot.plan_copy(guest, planned, self._xml, self._files)
             copy_group.refuse_no_room(self._host, [copy])
         self._report_machine()
@@ -213,7 +213,8 @@ class _Import:
         if self._source.kind != sources.VMWARE:
             return ""
         has_no_drivers = machine.is_windows and not self._host.exists(virt_v2v.WINDOWS_DRIVERS)
-        if self._order.is_as_is or has_no_drivers or not machine.disks or not virt_v2v.may_convert(self._name_system()):
+        stays_as_is = self._request.is_as_is or has_no_drivers or not machine.disks
+        if stays_as_is or not virt_v2v.may_convert(self._name_system()):
             return EMULATED if machine.is_windows else AS_IS
         if not virt_v2v.find_program(self._host):
             raise UserError(
@@ -297,11 +298,11 @@ class _Import:
             f"from {machine.maker or self._source.kind}: {machine.memory_mib} MiB, {vcpus} vcpu, {firmware}{disks}"
         )
         device = {NETWORK: "the network", NOTHING: "nothing"}.get(boot.value, f"{boot.value}, now {boot.target}")
-        order = ", ".join(f"{card.key} on {card.bridge}" for card in cards.order) or "none"
+        listed = ", ".join(f"{card.key} on {card.bridge}" for card in cards.order) or "none"
         for line, choice, remedy in (
             (f"firmware: {self._firmware.value.upper()}", self._firmware, "firmware= names another"),
             (f"boots from: {device}", boot, "boot= names another"),
-            (f"network interfaces, in the guest's order: {order}", cards, "interfaces= names another order"),
+            (f"network interfaces, in the guest's order: {listed}", cards, "interfaces= names another order"),
         ):
             reason = f"a guess: {choice.reason}; {remedy}" if choice.is_guess else choice.reason
             self._say(f"{line} ({reason})" if reason else line)
@@ -347,7 +348,7 @@ class _Import:
         is_unknown = self._source.kind == sources.VMWARE and not virt_v2v.may_convert(system)
         return (
             [f"its system: not converted, as virt-v2v does not know {system}"]
-            if is_unknown and not self._order.is_as_is
+            if is_unknown and not self._request.is_as_is
             else []
         )
 
@@ -365,7 +366,7 @@ class _Import:
         """Return the outcome of a dry run."""
         self.guest.store.report_definition(self._planned)
         self.guest.report_disks()
-        if self._order.is_tried:
+        if self._request.is_tried:
             self._say("a copy would be started as a test, in an isolated network")
         return self._finish(Addition(guest=self._name, result="added"))
 
@@ -395,19 +396,19 @@ class _Import:
             self._report_notes()
         xml = guest.define(self._xml)
         planned = guest.plan_addition(xml)
-        if self._order.is_tried:
+        if self._request.is_tried:
             copy = trial_boot.plan_copy(guest, planned, planned.stored.xml, self._files)
             self._options.report(format_consoles(copy))
-            trial = trial_boot.boot_copy(guest, copy, self._order.timeout_s)
+            trial = trial_boot.boot_copy(guest, copy, self._request.timeout_s)
             self._options.report(format_proof(self._name, trial, "its new disks"))
             has_failed = not trial.has_passed or bool(copy.probe and not trial.service)
         for note in arrival_files.install_firmware(self._host, planned, self._files).not_copied:
             self._options.warn(f"{self._name}: {note}")
-        self._note_order(self._stamp, has_passed=self._order.is_tried and not has_failed)
+        self._note_request(self._stamp, has_passed=self._request.is_tried and not has_failed)
         return self._finish(guest.add_stopped(xml)).replace(trial=trial, has_failed_trial=has_failed)
 
     def _refuse_changed_source(self) -> None:
-        with _refusing(self._order.source):
+        with _refusing(self._request.source):
             if self._source.query_stamp() != self._stamp:
                 remedy = "keep the source off, and repeat the command: it copies the disks again"
                 raise SourceError(f"has changed during the copy, so the guest is not imported ({remedy})")

@@ -17,7 +17,7 @@ from kvmha.actions.command_frame.progress import Progress
 from kvmha.actions.guest_config.addition import Addition
 from kvmha.actions.guest_config.change import GuestChange
 from kvmha.actions.guest_config.guest_store import GuestStore
-from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest
+from kvmha.actions.guest_config.pool_guest import DiskRequest, PoolGuest
 from kvmha.actions.images import examination
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.imports import source_disks
@@ -85,7 +85,7 @@ class ImportedGuest(PoolGuest):
         unmeasured = sources.keys() if self.options.is_overridden else kept.keys()
         self.plan(
             [
-                DiskOrder(
+                DiskRequest(
                     target=target,
                     size=source.size,
                     pool=pool,
@@ -181,7 +181,7 @@ class ImportedGuest(PoolGuest):
 
     def add_stopped(self, xml: str) -> Addition:
         """Add the guest, and give it its disks."""
-        self._orders = [order.replace(origin="") for order in self._orders]
+        self._requests = [request.replace(origin="") for request in self._requests]
         return self.add(xml, is_stopped=True)
 
 

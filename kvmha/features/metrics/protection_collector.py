@@ -150,8 +150,8 @@ def add_status(snapshot: ClusterSnapshot, status: ProtectionStatus, samples: Sam
 def add_memory(cluster: PlacementCluster, samples: Samples) -> None:
     """Add the memory that guests need and nodes have left, as it is counted for the loss of a node."""
     bins = placement.PlacementIndex(cluster).bins
-    for guest, claim in bins.claims.items():
-        samples.add("kvmha_guest_memory_bytes", claim[MEMORY] * MIB if claim else None, guest)
+    for guest, usage in bins.usages.items():
+        samples.add("kvmha_guest_memory_bytes", usage[MEMORY] * MIB if usage else None, guest)
     for node, left in bins.left.items():
         if MEMORY in left and not bins.unknown[node]:
             samples.add("kvmha_node_free_bytes", left[MEMORY] * MIB, node)

@@ -126,19 +126,19 @@ class DiskCopy:
                 self.report(message.lstrip("; "))
             raise
 
-    def hand_over(self, order_move: Callable[[], None]) -> None:
-        """Give the order that replaces the hold, and starts the guest on the target.
+    def hand_over(self, request_move: Callable[[], None]) -> None:
+        """Request the move that replaces the hold, and starts the guest on the target.
 
-        Raises DiskCopyError after all has been reverted; CommandError if the cluster may have taken the order.
+        Raises DiskCopyError after all has been reverted; CommandError if the cluster may have taken the request.
         """
         try:
-            order_move()
+            request_move()
         except CommandError as error:
             self._confirm_hold(error)
             raise DiskCopyError(f"{error}{self.revert()}") from None
 
     def _confirm_hold(self, error: CommandError) -> None:
-        """Raise the error unless the guest is still held. After this change, an order that is late no longer fits."""
+        """Raise the error unless the guest is still held. After this change, a late request no longer fits."""
 
         def extend(root: cib.Element) -> None:
             if move_constraint.find_copy_source(root, self.guest.name) != self.source:

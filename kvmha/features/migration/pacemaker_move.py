@@ -158,7 +158,7 @@ class PacemakerMove:
         failures = move_constraint.failed_operations(root, self.guest.name)
         self._earlier_failures = frozenset((failure.node, failure.call) for failure in failures)
         self._earlier_starts = self._list_starts(root)
-        self.context.edit(self._order_move)
+        self.context.edit(self._request_move)
         self.state = MOVING
         if self.guest.blocked_on:
             BlockedGuest(self.host, self.context.document, self.guest.name, self.source).end_block()
@@ -168,7 +168,7 @@ class PacemakerMove:
         self.reason = without_subject(self.guest.name, error)
         self._set_final_state(STAYED)
 
-    def _order_move(self, root: Element) -> None:
+    def _request_move(self, root: Element) -> None:
         begun = node_status.find_migration_target(root, self.guest.name, self.source)
         if begun not in ("", self.target):
             # With another target the cluster would give that migration up, and restart the guest.
@@ -234,7 +234,7 @@ class PacemakerMove:
         ]
         if failures and not self.reason:
             reason = failures[0].reason or self._agent_reason() or _failure_message(failures[0], self.progress)
-            # libvirt may end a move on an order to which it gave no answer in time.
+            # libvirt may end a move on a request to which it gave no answer in time.
             self.reason = reason if self._aborted_at is None else f"{ABORTED}: {reason}"
         if self.check_timeout():
             return True
@@ -405,14 +405,14 @@ class PacemakerMove:
         expires_at = int(node_clocks.read_latest(self.host) + self.timeout_s)
         settings = move_constraint.MigrationSettings(allow_migrate="false", on_fail=self.guest.on_fail)
 
-        def order_return(root: Element) -> None:
+        def request_return(root: Element) -> None:
             # Asked within the transaction, which is made again if a start is recorded meanwhile.
             self._is_returning = not self._is_on_target()
             if self._is_returning:
                 move_constraint.add(root, self.guest.name, self.source, until=expires_at, settings=settings)
 
         try:
-            self.context.edit(order_return)
+            self.context.edit(request_return)
         except CommandError:
             self._is_returning = False
         if self._is_returning:

@@ -14,7 +14,7 @@ from kvmha.features.migration import disks, path_check, placement_check
 from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.host import CommandError, Host
 from kvmha.policy.cluster import manual_bans
-from kvmha.policy.guests.guest_claims import ON_NODE, REMEDIES, SAME_ON_NODE
+from kvmha.policy.guests.guest_uses import ON_NODE, REMEDIES, SAME_ON_NODE
 from kvmha.policy.hosts.processors import CpuComparison
 from kvmha.policy.migration import migration_devices
 from kvmha.policy.migration_preflight import (
@@ -37,7 +37,7 @@ from kvmha.tools.domain import DomainXmlError
 from kvmha.tools.domain import devices as domain_devices
 from kvmha.tools.domain import needs as domain_needs
 from kvmha.tools.domain.disks import parse_disks
-from kvmha.tools.domain.exclusive_use import other_claims
+from kvmha.tools.domain.exclusive_use import other_uses
 from kvmha.tools.domain.memory import GuestMemory, parse_memory
 from kvmha.tools.domain.processor import has_unlisted_ht
 from kvmha.tools.domain.start_needs import parse_start_needs
@@ -266,13 +266,13 @@ def _find_obstacles(guest: GuestResource, target: str, xml: str) -> tuple[str, .
     # Networks have a reason of their own.
     needs = parse_start_needs(xml).replace(networks=())
     missing = find_missing(needs, ObjectsView(libvirt, starts_resources=guest.param("start_resources")))
-    wanted = [claim for claim in other_claims(xml) if claim.use == ON_NODE]
+    wanted = [used for used in other_uses(xml) if used.use == ON_NODE]
     running = libvirt.running_definitions() if wanted else {}
     taken = (
-        f"has given {claim.label} to {name} ({REMEDIES[SAME_ON_NODE]})"
+        f"has given {used.label} to {name} ({REMEDIES[SAME_ON_NODE]})"
         for name, other in sorted(running.items())
-        for claim in other_claims(other, is_running=True)
-        if claim in wanted and name != guest.identity.name
+        for used in other_uses(other, is_running=True)
+        if used in wanted and name != guest.identity.name
     )
     return (*(f"has no {name}" for name in missing), *taken)
 

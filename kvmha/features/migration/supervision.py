@@ -121,7 +121,7 @@ def abort_moves(context: MigrationContext, moves: Sequence[PacemakerMove], repor
     timeout_s = max((move.timeout_s if move.is_cold else ABORT_TIMEOUT_S for move in moves), default=0.0)
     if all(move.is_over for move in moves):
         return
-    # Right after the order the cluster knows nothing new.
+    # Right after the request the cluster knows nothing new.
     context.host.sleep(ABORT_INTERVAL)
     for _ in context.host.poll(timeout_s - ABORT_INTERVAL, ABORT_INTERVAL):
         try:

@@ -73,7 +73,7 @@ def _has_expired(context: MigrationContext, name: str, end: float) -> bool:
 
 
 def _is_over(context: MigrationContext, name: str) -> bool:
-    """Tell whether the command is dead, and the cluster has carried out its order, with the guest here or stopped."""
+    """Tell whether the command is dead, and the cluster has carried out its move, with the guest here or stopped."""
     if is_claimed(context, name):
         return False
     live = LiveCluster(context.host)

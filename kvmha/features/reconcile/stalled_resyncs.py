@@ -28,7 +28,7 @@ from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 ALERT = "resync-stalled"
 
 PROGRESS_FILE = ("resyncs", "progress")
-"""A ``Mark`` by each minor number whose turn it is."""
+"""A ``Sample`` by each minor number whose turn it is."""
 
 PARTED_FILE = ("resyncs", "parted")
 """The resources that have to be connected again, each with its configuration file."""
@@ -37,7 +37,7 @@ PUBLISHED_FILE = ("resyncs", "stalled")
 """The ``value`` that this node's attribute has."""
 
 
-class Mark(Record):
+class Sample(Record):
     """What remained at a time of ``Host.now``, from which progress is measured."""
 
     remaining_kib: int
@@ -57,40 +57,38 @@ class StalledResyncs:
         self._before = {}
         for minor, text in state_file.read(self._host, *PROGRESS_FILE).items():
             remaining_kib, at, retry_at = map(int, text.split())
-            self._before[int(minor)] = Mark(remaining_kib=remaining_kib, at=at, retry_at=retry_at)
+            self._before[int(minor)] = Sample(remaining_kib=remaining_kib, at=at, retry_at=retry_at)
         # One that has stalled is missing for a moment while it connects again.
-        self._marks = {
-            minor: mark for minor, mark in self._before.items() if mark.retry_at and self._now - mark.at < STALL_S
+        self._samples = {
+            minor: old for minor, old in self._before.items() if old.retry_at and self._now - old.at < STALL_S
         }
 
     @property
     def is_done(self) -> bool:
         """Whether nothing is left for a later run."""
-        return not self._marks and not state_file.read(self._host, *PARTED_FILE)
+        return not self._samples and not state_file.read(self._host, *PARTED_FILE)
 
     def find(self, receiving: Sequence[Resync]) -> list[Resync]:
         """Return those that have stalled. The time in which one waits for its turn does not count."""
         for resync in receiving:
             if resync.paused_by or not resync.is_paused:
-                self._marks[resync.minor] = self._measure(resync)
-        return [each for each in receiving if each.minor in self._marks and self._marks[each.minor].retry_at]
+                self._samples[resync.minor] = self._measure(resync)
+        return [each for each in receiving if each.minor in self._samples and self._samples[each.minor].retry_at]
 
-    def _measure(self, resync: Resync) -> Mark:
+    def _measure(self, resync: Resync) -> Sample:
         before = self._before.get(resync.minor)
-        mark = Mark(remaining_kib=resync.remaining_kib, at=self._now)
+        sample = Sample(remaining_kib=resync.remaining_kib, at=self._now)
         if before is None or resync_progress.has_advanced(before.remaining_kib, resync.remaining_kib):
-            return mark
-        return before if self._now - before.at < STALL_S else mark.replace(retry_at=before.retry_at or self._now)
+            return sample
+        return before if self._now - before.at < STALL_S else sample.replace(retry_at=before.retry_at or self._now)
 
     def handle(self, stalled: Sequence[Resync]) -> None:
         """Store what ``find`` has measured, tell of those that have just stalled, and try again what is due."""
-        due = [each for each in stalled if not each.paused_by and self._marks[each.minor].retry_at <= self._now]
+        due = [each for each in stalled if not each.paused_by and self._samples[each.minor].retry_at <= self._now]
         for resync in due:
-            self._marks[resync.minor] = self._marks[resync.minor].replace(retry_at=round(self._now + RECONNECT_S))
-        if self._marks != self._before:
-            texts = {
-                str(minor): f"{mark.remaining_kib} {mark.at} {mark.retry_at}" for minor, mark in self._marks.items()
-            }
+            self._samples[resync.minor] = self._samples[resync.minor].replace(retry_at=round(self._now + RECONNECT_S))
+        if self._samples != self._before:
+            texts = {str(minor): f"{new.remaining_kib} {new.at} {new.retry_at}" for minor, new in self._samples.items()}
             state_file.write(self._host, *PROGRESS_FILE, texts)
         for resync in stalled:
             if resync.minor not in self._before or not self._before[resync.minor].retry_at:
@@ -137,7 +135,7 @@ def may_disconnect(replica: Replica) -> bool:
     """Tell whether a receiving replica can leave its peers for a moment at no cost.
 
     A promoted one reads its guest's data from them. With a peer away its vote may be needed. And DRBD ends a connection
-    only when the disk below has answered, while other orders wait.
+    only when the disk below has answered, while other commands wait.
     """
     is_disk_idle = not any(volume.lower_pending for volume in replica.volumes)
     return not replica.is_promoted and is_disk_idle and all(peer.connection == CONNECTED for peer in replica.peers)

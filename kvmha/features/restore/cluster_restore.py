@@ -16,7 +16,7 @@ from kvmha.cluster.description.yaml_reader import defaults
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.restore import guest_restore
-from kvmha.features.restore.guest_restore import RestoreOrder
+from kvmha.features.restore.guest_restore import RestoreRequest
 from kvmha.features.restore.stored_cluster import NO_BACKUP, REMOVED, STOPPED, ListedGuest, StoredCluster
 from kvmha.features.site import watch
 from kvmha.host import CommandError
@@ -55,16 +55,16 @@ class GuestOutcome(Record):
 class ClusterRestore:
     """One run, before and after a person has confirmed it. Raises UserError if no guest can be restored."""
 
-    def __init__(self, repository: StoredCluster, order: RestoreOrder, options: ChangeOptions) -> None:
+    def __init__(self, repository: StoredCluster, request: RestoreRequest, options: ChangeOptions) -> None:
         self._repository = repository
-        self._order = order
+        self._request = request
         self._options = options
         host = repository.host
         store = GuestStore(LiveCluster(host).require(), options)
         live = store.live.records
-        storage = ClusterPools(store.live, store.described, options.report).storage(order.pool)
+        storage = ClusterPools(store.live, store.described, options.report).storage(request.pool)
         storage.refuse_unready()
-        guest_fields.parse_guest(storage.described, Guest(**{**defaults(GUEST), "name": ALL}), order.fields)
+        guest_fields.parse_guest(storage.described, Guest(**{**defaults(GUEST), "name": ALL}), request.fields)
         self.cluster = live.properties.get("cluster-name", "")
         tasks = backup_records.parse_upkeep(own_properties.read(live, BACKUPS))
         listed = repository.list_guests(tasks.first_at, storage.described)
@@ -118,10 +118,10 @@ class ClusterRestore:
         """Restore the guests, and yield what has become of each."""
         for stored in self._guests:
             backup = stored.backup
-            order = self._order.replace(is_stopped=self._order.is_stopped or backup.guest in self.stopped)
+            request = self._request.replace(is_stopped=self._request.is_stopped or backup.guest in self.stopped)
             try:
                 restored = guest_restore.restore_guest(
-                    self._repository, stored, order, self._options, others=self._guests, say=say
+                    self._repository, stored, request, self._options, others=self._guests, say=say
                 )
             except (UserError, CommandError) as error:
                 yield _fail(backup, error)

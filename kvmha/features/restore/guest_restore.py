@@ -24,7 +24,7 @@ from kvmha.actions.command_frame.progress import Say, say_nothing
 from kvmha.actions.guest_config import arrival_files, change, guest_fields, guest_networks
 from kvmha.actions.guest_config.addition import Addition
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
-from kvmha.actions.guest_config.pool_guest import DiskOrder, PoolGuest, refuse_known_guest
+from kvmha.actions.guest_config.pool_guest import DiskRequest, PoolGuest, refuse_known_guest
 from kvmha.actions.pools import encryption
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError
@@ -75,8 +75,8 @@ STILL_DESCRIBED = (
 )
 
 
-class RestoreOrder(Record):
-    """What such a restore is told."""
+class RestoreRequest(Record):
+    """The arguments of a restore to new disks."""
 
     new_name: str = ""
     """That of a second guest, which gets an identity of its own."""
@@ -98,17 +98,17 @@ class RestoredGuest(Record):
     """What is not as it was."""
 
 
-def parse_order(subject: str, arguments: Iterable[str], **more: FieldOf[RestoreOrder]) -> RestoreOrder:
-    """Return the order of ``field=value`` arguments; ``subject`` is the name in messages. Raises UserError."""
+def parse_request(subject: str, arguments: Iterable[str], **more: FieldOf[RestoreRequest]) -> RestoreRequest:
+    """Return the request of ``field=value`` arguments; ``subject`` is the name in messages. Raises UserError."""
     values, fields = guest_fields.split_arguments(subject, arguments, ("pool", "network"))
     networks = guest_networks.parse_networks(subject, values.get("network", ""))
-    return RestoreOrder(pool=values.get("pool", ""), networks=networks, fields=fields).replace(**more)
+    return RestoreRequest(pool=values.get("pool", ""), networks=networks, fields=fields).replace(**more)
 
 
 def restore_guest(
     repository: StoredCluster,
     stored: StoredGuest,
-    order: RestoreOrder,
+    request: RestoreRequest,
     options: ChangeOptions,
     *,
     others: Sequence[StoredGuest] = (),
@@ -119,24 +119,26 @@ def restore_guest(
 
     ``confirm`` is called after all checks. Raises UserError if nothing was changed, CommandError.
     """
-    with claim_guests(repository.host, options, order.new_name or stored.backup.guest) as (operation, store):
-        guest = _NewGuest(operation, store, stored, order)
-        guest.pools.storage(order.pool)
+    with claim_guests(repository.host, options, request.new_name or stored.backup.guest) as (operation, store):
+        guest = _NewGuest(operation, store, stored, request)
+        guest.pools.storage(request.pool)
         added = guest.find_restored(is_one_of_all=bool(others))
-        return RestoredGuest(addition=added) if added else _Restore(guest, repository, order, others, say).run(confirm)
+        return (
+            RestoredGuest(addition=added) if added else _Restore(guest, repository, request, others, say).run(confirm)
+        )
 
 
 class _NewGuest(PoolGuest):
     """A guest on new disks that keeps its identity, unless it gets a new name."""
 
-    def __init__(self, operation: Operation, store: GuestStore, stored: StoredGuest, order: RestoreOrder) -> None:
+    def __init__(self, operation: Operation, store: GuestStore, stored: StoredGuest, request: RestoreRequest) -> None:
         self.stored = stored
-        self.is_copy = bool(order.new_name)
+        self.is_copy = bool(request.new_name)
         # What a second guest is told decides about its UUID.
-        own = (*order.fields, *map(":".join, order.networks.items())) if self.is_copy else ()
+        own = (*request.fields, *map(":".join, request.networks.items())) if self.is_copy else ()
         backup = stored.backup
-        arguments = (f"origin={backup.guest}", f"at={backup.at:.3f}", f"pool={order.pool}", *own)
-        super().__init__(operation, store, order.new_name or backup.guest, WORK, arguments, ())
+        arguments = (f"origin={backup.guest}", f"at={backup.at:.3f}", f"pool={request.pool}", *own)
+        super().__init__(operation, store, request.new_name or backup.guest, WORK, arguments, ())
         self.set_source(f"the backup of {backup.guest}", f"{backup.at:.3f}")
 
     def use_fields(self, fields: Sequence[str]) -> None:
@@ -191,7 +193,7 @@ class _NewGuest(PoolGuest):
                 about(name, "the cluster has this guest already, and it was not restored from this backup"), remedy
             )
         if not is_one_of_all:
-            self.refuse_other_order(trusts_unknown=True)
+            self.refuse_other_request(trusts_unknown=True)
         return self.wait_for_added()
 
 
@@ -199,23 +201,23 @@ class _Restore:
     """A restore that has passed all checks. Raises UserError for any other."""
 
     def __init__(
-        self, guest: _NewGuest, repository: StoredCluster, order: RestoreOrder, others: Sequence[StoredGuest], say: Say
+        self, guest: _NewGuest, source: StoredCluster, request: RestoreRequest, others: Sequence[StoredGuest], say: Say
     ) -> None:
         self._guest = guest
-        self._repository = repository
-        self._order = order
+        self._repository = source
+        self._request = request
         self._say = say
         self._host = guest.host
-        self._restic = repository.restic
+        self._restic = source.restic
         self._stored = guest.stored
         self._backup = guest.stored.backup
         self._options = guest.options
         self._refuse_replica()
         self._refuse_unusable()
-        orders = self._order_disks()
-        self._refuse_unencrypted(orders)
-        guest.plan(orders)
-        adapted = self._adapt(orders, others)
+        requests = self._list_new_disks()
+        self._refuse_unencrypted(requests)
+        guest.plan(requests)
+        adapted = self._adapt(requests, others)
         self._machine = new_machine.as_clone(adapted.xml, guest.name) if guest.is_copy else adapted.xml
         guest.use_fields(self._choose_fields(adapted.fields, others))
         self._refuse_running(guest.check(self._machine))
@@ -258,22 +260,22 @@ class _Restore:
         # While old backups are removed, this is refused before a disk is made.
         self._restic.can_lock()
 
-    def _refuse_unencrypted(self, orders: Sequence[DiskOrder]) -> None:
-        encrypted = () if self._order.allows_plain else self._stored.encrypted
-        for pool in sorted({order.pool for order in orders if order.target in encrypted}):
+    def _refuse_unencrypted(self, requests: Sequence[DiskRequest]) -> None:
+        encrypted = () if self._request.allows_plain else self._stored.encrypted
+        for pool in sorted({request.pool for request in requests if request.target in encrypted}):
             if place := encryption.find_unencrypted(self._guest.pools.storage(pool)):
                 raise UserError(about(self._guest.name, encryption.format_refusal(encrypted, place, "--unencrypted")))
 
-    def _order_disks(self) -> list[DiskOrder]:
+    def _list_new_disks(self) -> list[DiskRequest]:
         backup = self._backup
         names = self._guest.pools.names
         files = {} if backup.data else self._restic.list_files(backup.id)
         old_pools = {target: pool for target, pool in self._stored.pools.items() if pool in names}
         return [
-            DiskOrder(
+            DiskRequest(
                 target=target,
                 size=size,
-                pool=self._order.pool or old_pools.get(target, ""),
+                pool=self._request.pool or old_pools.get(target, ""),
                 needed=backup.data.get(target, len(find_pieces(files, target)) * piece_size(size)),
             )
             for target, size in sorted(backup.disks.items())
@@ -282,10 +284,10 @@ class _Restore:
     def _list_guests(self) -> set[str]:
         return {each.id for each in self._guest.store.live.records.primitives() if each.agent in GUEST_AGENTS}
 
-    def _adapt(self, orders: Sequence[DiskOrder], others: Sequence[StoredGuest]) -> AdaptedGuest:
+    def _adapt(self, requests: Sequence[DiskRequest], others: Sequence[StoredGuest]) -> AdaptedGuest:
         guest = self._guest
         stored = self._stored
-        storages = [guest.pools.storage(order.pool) for order in orders]
+        storages = [guest.pools.storage(request.pool) for request in requests]
         in_use = change.read_definitions(guest.store.live.root).values()
         media = {disk.image.label for each in in_use for disk in parse_disks(each.xml) if disk.is_drive}
         if guest.is_copy:
@@ -297,7 +299,7 @@ class _Restore:
         return adapt_guest(
             stored,
             disks=dict.fromkeys(self._backup.disks, unknown),
-            networks=self._order.networks,
+            networks=self._request.networks,
             is_trusted=is_trusted,
             nodes=[node for node in storages[0].nodes if all(node in storage.nodes for storage in storages)],
             guests=self._list_guests(),
@@ -315,29 +317,29 @@ class _Restore:
             named += [other.backup.guest for other in others if name in _list_related(other.fields, place)]
             if kept := [other for other in dict.fromkeys(named) if other in there]:
                 fields.append(f"{place}={','.join(kept)}")
-        given = [".".join(place) for place in guest_fields.assigned_places(self._order.fields)]
+        given = [".".join(place) for place in guest_fields.assigned_places(self._request.fields)]
         # Without a network it would be restarted for a service that cannot answer.
-        is_cut_off = self._order.networks.get(ANY_NETWORK) == NO_NETWORK and not list_networks(self._machine)
+        is_cut_off = self._request.networks.get(ANY_NETWORK) == NO_NETWORK and not list_networks(self._machine)
         dropped = (
             *given,
             *(["service"] if is_cut_off else []),
             *(["name"] if self._guest.is_copy else []),
             *(["prefers"] if "nodes" in given else []),
         )
-        return (*_without_places(fields, dropped), *self._order.fields)
+        return (*_without_places(fields, dropped), *self._request.fields)
 
     def _find_reason_to_stay_stopped(self) -> str:
         name = self._guest.name
         origin = self._backup.guest
         shared = [disk for disk in parse_disks(self._stored.definition) if disk.is_shareable and not disk.is_drive]
-        if self._order.is_stopped:
+        if self._request.is_stopped:
             return ""
         described = self._guest.pools.storage().described
         uuid = parse_identity(self._stored.definition.encode()).uuid
         if not self._guest.is_copy and (why := watch.find_reason_to_stay_stopped(self._host, described, name, uuid)):
             return why
         if self._guest.is_copy and origin in self._list_guests():
-            networks = self._order.networks
+            networks = self._request.networks
             return guest_networks.find_reason_to_stay_stopped(name, origin, self._stored.definition, networks)
         if not self._guest.is_copy and any(disk.is_written for disk in shared):
             return with_remedy(
@@ -378,7 +380,7 @@ class _Restore:
         for note in arrival_files.install_firmware(self._host, planned, self._stored.files).list_all():
             self._options.report(f"{guest.name}: {note}")
         also = () if guest.is_copy else (self._prepare_record(),)
-        is_stopped = self._order.is_stopped or bool(self._why_stopped)
+        is_stopped = self._request.is_stopped or bool(self._why_stopped)
         return self._describe(guest.add(xml, is_stopped=is_stopped, also=also))
 
     def _describe(self, addition: Addition) -> RestoredGuest:

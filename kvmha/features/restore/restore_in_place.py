@@ -32,8 +32,8 @@ from kvmha.tools.qemu import qemu_nbd
 from kvmha.tools.restic import Restic
 
 
-class InPlaceOrder(Record):
-    """What such a restore is told."""
+class InPlaceRequest(Record):
+    """The arguments of a restore over a guest's own disks."""
 
     disks: tuple[str, ...] = ()
     """The targets of those to restore; none for all."""
@@ -59,7 +59,7 @@ def restore_in_place(
     host: Host,
     restic: Restic,
     backup: Backup,
-    order: InPlaceOrder,
+    request: InPlaceRequest,
     confirm: Callable[[RestoredDisks], None],
     options: ChangeOptions,
 ) -> RestoredDisks:
@@ -70,12 +70,13 @@ def restore_in_place(
     guest = backup.guest
     say = options.warn
     is_dry_run = options.is_dry_run
-    targets = stored_disks.choose_targets(backup, order.disks)
-    remedy = f"its disks may be half written, and the cluster keeps it stopped until they are restored: {order.command}"
+    targets = stored_disks.choose_targets(backup, request.disks)
+    command = request.command
+    remedy = f"its disks may be half written, and the cluster keeps it stopped until they are restored: {command}"
     with operate(host, "backup restore", guest, details=backup.id, remedy=remedy, is_dry_run=is_dry_run) as operation:
         operation.check_unfinished(LiveCluster(host).document)
         objections = tuple(f"{guest}: {text}" for text in _find_objections(host, restic, backup, targets))
-        disks = _find_disks(host, backup, targets, order)
+        disks = _find_disks(host, backup, targets, request)
         is_whole = len(targets) == len(backup.disks)
         if objections and not options.is_overridden:
             choices = "give --as FOLDER to write the disks to files, or --override to restore in place anyway"
@@ -91,13 +92,13 @@ def restore_in_place(
         plan = RestoredDisks(disks=disks, objections=objections, obstacle=_describe(guest, obstacle, way_back))
         confirm(plan)
         if isinstance(obstacle, NoRoomError) and not is_dry_run:
-            _refuse_changed_disks(host, backup, order, disks)
+            _refuse_changed_disks(host, backup, request, disks)
             # That was the most which it can write. Mostly few blocks differ.
             written = {disk.target: _count_changes(host, restic, backup, disk, say) for disk in disks}
             obstacle = _find_obstacle(undo, written, is_exact=True)
-        elif order.verify or (not is_dry_run and (obstacle or not is_untouched)):
+        elif request.verify or (not is_dry_run and (obstacle or not is_untouched)):
             _verify(host, restic, backup, disks, say)
-        _refuse_changed_disks(host, backup, order, disks)
+        _refuse_changed_disks(host, backup, request, disks)
         # While old backups are removed, this is refused before anything is written.
         restic.can_lock()
         if not operation.proceed(by_transaction=True):
@@ -106,7 +107,7 @@ def restore_in_place(
 
         def keep(earlier: Undo) -> Undo | None:
             kept = None if obstacle else undo.keep(earlier)
-            if kept is None and not obstacle and not order.verify:
+            if kept is None and not obstacle and not request.verify:
                 _verify(host, restic, backup, disks, say)
             return kept
 
@@ -119,7 +120,7 @@ def restore_in_place(
         with taken_back_on_failure(host, operation, guest, options):
             overwritten_disks.write_disks(host, operation, guest, disks, write, keep=keep)
         if is_whole:
-            operation.remedy = f"its disks are restored; if its next backup is refused, run {order.command}"
+            operation.remedy = f"its disks are restored; if its next backup is refused, run {command}"
             repository.record_restore(host, restic, guest)
         return plan.replace(notes=tuple(notes), kept=undo.kept)
 
@@ -163,18 +164,18 @@ def _count_changes(host: Host, restic: Restic, backup: Backup, disk: GuestDisk, 
     return sum(changed) + sum(length for _start, length in rest)
 
 
-def _find_disks(host: Host, backup: Backup, targets: Sequence[str], order: InPlaceOrder) -> tuple[GuestDisk, ...]:
+def _find_disks(host: Host, backup: Backup, targets: Sequence[str], request: InPlaceRequest) -> tuple[GuestDisk, ...]:
     disks = overwritten_disks.find_guest_disks(host, backup.guest, {target: backup.disks[target] for target in targets})
     for disk in disks:
-        if disk.disk.is_shareable and disk.target not in order.disks:
+        if disk.disk.is_shareable and disk.target not in request.disks:
             remedy = "stop those guests, then give --disk for each disk to restore"
             raise UserError(about(backup.guest, f"other guests may write to {disk.target} too ({remedy})"))
     return disks
 
 
-def _refuse_changed_disks(host: Host, backup: Backup, order: InPlaceOrder, disks: tuple[GuestDisk, ...]) -> None:
+def _refuse_changed_disks(host: Host, backup: Backup, request: InPlaceRequest, disks: tuple[GuestDisk, ...]) -> None:
     """The question may have stood there for an hour, and virsh knows of no claim."""
-    if _find_disks(host, backup, [disk.target for disk in disks], order) != disks:
+    if _find_disks(host, backup, [disk.target for disk in disks], request) != disks:
         problem = "not restored: its disks have changed in the meantime (run the command again)"
         raise UserError(about(backup.guest, problem))
 

@@ -19,7 +19,7 @@ from kvmha.features.site.pull_disks import DiskUpdate
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
 from kvmha.host.dates import format_local
-from kvmha.policy.backups.disk_marks import SAME, UNSEEN, WRITTEN
+from kvmha.policy.backups.disk_stamps import SAME, UNSEEN, WRITTEN
 from kvmha.policy.backups.renamed_backups import is_same_guest
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.sites.site import REPLICA, TAKING, Replica

@@ -15,7 +15,7 @@ from kvmha.errors import UserError
 from kvmha.features.site.home_cluster import HomeCluster
 from kvmha.features.site.home_disks import HomeDisks
 from kvmha.host import CommandError
-from kvmha.policy.backups.disk_marks import SAME, judge_marks
+from kvmha.policy.backups.disk_stamps import SAME, judge_stamps
 from kvmha.policy.cluster.claims import CHANGE, CONTROL, ClaimKind
 from kvmha.policy.sites import site_switch
 from kvmha.policy.sites.site_messages import Arrival, HomeGuest
@@ -73,11 +73,11 @@ def _update_absence(home: HomeCluster, taken: Taken, **changes: FieldOf[Absence]
 
 
 def _back_up_last(home: HomeCluster, taken: Taken) -> Absence:
-    """Record a guest's last backup; with the marks of its disks, unless an interrupted call has made that backup."""
+    """Record a guest's last backup; with the stamps of its disks, unless an interrupted call has made that backup."""
     begun = home.host.wall_clock()
     at = home.back_up_last(taken.guest)
     return _update_absence(
-        home, taken, at=at, marks=HomeDisks(home).read_marks(taken.guest) if at > begun - 1.0 else {}
+        home, taken, at=at, marks=HomeDisks(home).read_stamps(taken.guest) if at > begun - 1.0 else {}
     )
 
 
@@ -152,8 +152,8 @@ def _write_disks(home: HomeCluster, taken: Taken, absence: Absence, at: float, *
     guest = taken.guest
     disks = HomeDisks(home)
     is_recorded = is_same_time(absence.at, at) and not absence.next_at
-    marks = disks.read_marks(guest) if is_recorded else {}
-    if is_recorded and judge_marks(absence.marks, marks, marks) == SAME:
+    stamps = disks.read_stamps(guest) if is_recorded else {}
+    if is_recorded and judge_stamps(absence.marks, stamps, stamps) == SAME:
         return
     plan = disks.plan_write(guest, absence, at, is_next=is_next)
     if plan is None and is_recorded and not disks.has_changed(guest, absence):
@@ -177,7 +177,7 @@ def _write_disks(home: HomeCluster, taken: Taken, absence: Absence, at: float, *
             absence = absence.replace(aside=absence.aside or aside)
         _update_absence(home, taken, next_at=at, aside=absence.aside)
         disks.write(guest, plan)
-    _update_absence(home, taken, at=at, next_at=0.0, marks=disks.read_marks(guest))
+    _update_absence(home, taken, at=at, next_at=0.0, marks=disks.read_stamps(guest))
 
 
 def _restore_changed(home: HomeCluster, taken: Taken) -> None:

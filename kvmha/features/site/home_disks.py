@@ -1,6 +1,6 @@
 """The disks of a guest at its home, as the way back writes them.
 
-Invariant: a disk gets differences only if its mark, or a comparison, shows that it holds the backup before.
+Invariant: a disk gets differences only if its stamp, or a comparison, shows that it holds the backup before.
 """
 
 from __future__ import annotations
@@ -18,12 +18,12 @@ from kvmha.actions.pools import held_disks
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.site import arrival, last_changes, pull
-from kvmha.features.site.disk_writes import read_mark
+from kvmha.features.site.disk_writes import read_stamp
 from kvmha.policy.backups.backup_records import BackupRecord
-from kvmha.policy.backups.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN, judge_mark
+from kvmha.policy.backups.disk_stamps import DOUBT, SAME, UNSEEN, WRITTEN, judge_stamp
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.sites.site_messages import HomeGuest
-from kvmha.policy.sites.site_switch import Absence, DiskMark, is_same_time
+from kvmha.policy.sites.site_switch import Absence, DiskStamp, is_same_time
 from kvmha.policy.values.formats import format_bytes
 from kvmha.record import Record
 from kvmha.remedy import about, advise
@@ -133,20 +133,20 @@ class HomeDisks:
             if disk.is_written and not disk.is_shareable and target not in without
         }
 
-    def read_marks(self, guest: str) -> dict[str, DiskMark]:
-        """Return the marks of a stopped guest's disks, by target."""
-        return {target: read_mark(self.host, disk) for target, disk in self._list_own(guest).items()}
+    def read_stamps(self, guest: str) -> dict[str, DiskStamp]:
+        """Return the stamps of a stopped guest's disks, by target."""
+        return {target: read_stamp(self.host, disk) for target, disk in self._list_own(guest).items()}
 
     def has_changed(self, guest: str, absence: Absence) -> bool:
         """Tell whether this node sees a reason why a guest's disks may no longer hold the recorded backup."""
         for target, disk in self._list_own(guest).items():
             old = absence.marks.get(target)
-            new = read_mark(self.host, disk)
+            new = read_stamp(self.host, disk)
             if old is None:
                 if new.identity and disk_comparison.is_empty_disk(self.host, disk):
                     return True
                 continue
-            is_doubtful = new.place and judge_mark(old, new) in (DOUBT, WRITTEN)
+            is_doubtful = new.place and judge_stamp(old, new) in (DOUBT, WRITTEN)
             if is_doubtful and (new.identity or self._home.choose_writer(guest) == self._home.here):
                 return True
         return False
@@ -171,22 +171,22 @@ class HomeDisks:
         disks = self._find_disks(guest, sizes if wanted is old else {**sizes, **wanted.disks})
         new = new or differences.copy_backup(host, pull.open_other(host, self.settings), own, wanted, say=self.say)
         firmware = stored_disks.read_firmware(host, own, new)
-        marks = self.read_marks(guest)
+        stamps = self.read_stamps(guest)
         trusted = (SAME, UNSEEN) if is_next else (SAME,)
         known = set()
         foreign = []
         with held_disks.hold_disks(host, (each.disk for each in disks)):
             for target, disk in ((each.target, each.disk) for each in disks):
                 before = absence.marks.get(target)
-                now = marks.get(target)
+                now = stamps.get(target)
                 if old is None or absence.next_at:
                     # They are half written, or nothing is left to compare them with.
                     is_moved = before is not None and now is not None and before.place not in ("", now.place)
-                    is_written = not absence.next_at and judge_mark(before, now) == WRITTEN
+                    is_written = not absence.next_at and judge_stamp(before, now) == WRITTEN
                     if (is_moved or is_written) and self._has_data(disk):
                         foreign.append(target)
                 elif target in old.disks and (
-                    judge_mark(before, now) in trusted or self._compare(own, old, target, disk)
+                    judge_stamp(before, now) in trusted or self._compare(own, old, target, disk)
                 ):
                     known.add(target)
                 elif self._has_data(disk):

@@ -1,7 +1,7 @@
 """Bring the disks of a replica from one backup of this site's repository to another.
 
 Invariant: the record names the next backup before the first write, and the disks count as that backup only once they
-are flushed. In between they can be completed or taken back, any number of times, without the other site. Their marks
+are flushed. In between they can be completed or taken back, any number of times, without the other site. Their stamps
 are recorded only by an update that has found them unchanged, and is not interrupted; otherwise they are compared.
 """
 
@@ -15,12 +15,12 @@ from kvmha.actions.backup_store.differences import Comparison, write_differences
 from kvmha.errors import UserError
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
-from kvmha.policy.backups.disk_marks import SAME, UNSEEN
+from kvmha.policy.backups.disk_stamps import SAME, UNSEEN
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.sites.pulled_backups import DiskChange
 from kvmha.policy.sites.site import Replica, list_disks
 from kvmha.policy.sites.site_pull import format_uuid
-from kvmha.policy.sites.site_switch import DiskMark
+from kvmha.policy.sites.site_switch import DiskStamp
 from kvmha.remedy import without_subject
 from kvmha.tools.domain.disks import Disk
 from kvmha.tools.restic import Restic
@@ -105,7 +105,7 @@ class DiskUpdate:
         self._record(
             **compared,
             disks=disks,
-            marks=self._read_marks(replica.replace(disks=disks)),
+            marks=self._read_stamps(replica.replace(disks=disks)),
             backup=new.id,
             at=new.at,
             pulled_at=now,
@@ -117,8 +117,8 @@ class DiskUpdate:
         )
         return delete_old_disks(self._standby, self._replica)
 
-    def _read_marks(self, replica: Replica) -> dict[str, DiskMark]:
-        return self._standby.read_marks(replica) if self._is_base_known else {}
+    def _read_stamps(self, replica: Replica) -> dict[str, DiskStamp]:
+        return self._standby.read_stamps(replica) if self._is_base_known else {}
 
     def _open_by_name(self, name: str) -> Disk:
         return self._standby.open_disk(next(disk for disk in list_disks(self._replica) if disk.name == name))
@@ -160,7 +160,7 @@ class DiskUpdate:
         for target in reversed(self._kept):
             self._apply(self._old, target, self.comparison.plan(target, is_back=True))
         unused = (*self._replica.old_disks, *self._replica.next_disks.values())
-        self._record(next_backup="", next_disks={}, old_disks=unused, marks=self._read_marks(self._replica))
+        self._record(next_backup="", next_disks={}, old_disks=unused, marks=self._read_stamps(self._replica))
         self._replica = delete_old_disks(self._standby, self._replica)
 
 

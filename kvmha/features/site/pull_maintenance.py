@@ -53,7 +53,7 @@ def back_up_guests(standby: Standby, operation: Operation) -> Iterator[PullOutco
 
 
 def _list_guests(state: SiteState) -> dict[str, Replica]:
-    """Return the records of all that may run here: also by hand after they were given up, and for good."""
+    """Return the guests that may run at this site: those that moved here for good, and all but plain replicas."""
     here = {name: each for name, each in state.replicas.items() if each.state != REPLICA}
     return {**state.moved, **here}
 

@@ -13,13 +13,13 @@ from kvmha import alert
 from kvmha.actions.backup_store import catalog, disk_comparison, stored_disks
 from kvmha.actions.backup_store.repository import open_repository
 from kvmha.errors import UserError
-from kvmha.features.site.disk_writes import read_peer_mark
+from kvmha.features.site.disk_writes import read_peer_stamp
 from kvmha.features.site.pull_disks import FAILURES, DiskUpdate
 from kvmha.features.site.standby import Standby
 from kvmha.host import system_log
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.backups import disk_marks
-from kvmha.policy.backups.disk_marks import DOUBT, SAME, UNSEEN, WRITTEN
+from kvmha.policy.backups import disk_stamps
+from kvmha.policy.backups.disk_stamps import DOUBT, SAME, UNSEEN, WRITTEN
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.sites.site import Replica
 from kvmha.policy.sites.site_switch import UNDONE
@@ -34,7 +34,7 @@ REPOSITORY_TIMEOUT_S = 30.0
 
 def record_disks(standby: Standby, replica: Replica) -> Replica:
     """Record that the disks, to which nothing writes now, hold the backup that the record names."""
-    return standby.update(replica.guest, marks=standby.read_marks(replica), damage="")
+    return standby.update(replica.guest, marks=standby.read_stamps(replica), damage="")
 
 
 def check(standby: Standby, replica: Replica) -> Replica:
@@ -64,7 +64,7 @@ def verify_after_loss(standby: Standby, replica: Replica) -> Replica:
         # Without a lock, which a prune would refuse.
         own = open_repository(standby.host, standby.backup, is_read_only=True)
         backup = find_backup(own, replica, timeout=QUERY_LIMIT if verdict == WRITTEN else REPOSITORY_TIMEOUT_S)
-        is_file = any(mark.identity for mark in standby.read_marks(replica).values())
+        is_file = any(stamp.identity for stamp in standby.read_stamps(replica).values())
         if verdict == WRITTEN or (verdict == DOUBT and is_file):
             return _compare_all(standby, own, replica, backup)
         if is_overdue:
@@ -88,18 +88,18 @@ def verify_after_loss(standby: Standby, replica: Replica) -> Replica:
 def _judge_with_peers(standby: Standby, replica: Replica) -> tuple[Replica, str]:
     """Return the record, and the verdict on its disks. On DRBD the node of the last pull has counted all writes."""
     verdict = standby.judge_disks(replica)
-    if verdict != DOUBT or not any(mark.counter for mark in replica.marks.values()):
+    if verdict != DOUBT or not any(stamp.counter for stamp in replica.marks.values()):
         return replica, verdict
     host = standby.host
     here, online = standby.list_nodes()
     disks = standby.describe_disks(replica.disks)
     # First, so that a write meanwhile shows afterwards.
-    own_marks = standby.read_marks(replica)
+    own_stamps = standby.read_stamps(replica)
     for peer in (NodeAccess(host, here).host_of(node) for node in online if node != here):
-        marks = {target: read_peer_mark(host, peer, disk) for target, disk in disks.items()}
-        verdict = disk_marks.judge_marks(replica.marks, marks, replica.disks)
+        stamps = {target: read_peer_stamp(host, peer, disk) for target, disk in disks.items()}
+        verdict = disk_stamps.judge_stamps(replica.marks, stamps, replica.disks)
         if verdict != DOUBT:
-            return standby.update(replica.guest, marks=own_marks) if verdict == UNSEEN else replica, verdict
+            return standby.update(replica.guest, marks=own_stamps) if verdict == UNSEEN else replica, verdict
     return replica, DOUBT
 
 
@@ -107,7 +107,7 @@ def compare_due(standby: Standby, replica: Replica) -> Replica:
     """Check a replica, and compare the day's part of it. Raises UserError, CommandError."""
     now = standby.host.wall_clock()
     replica = check(standby, replica)
-    is_due = disk_marks.is_part_due(replica.part_compared_at, now)
+    is_due = disk_stamps.is_part_due(replica.part_compared_at, now)
     if not _is_comparable(replica) or not is_due or standby.is_guest(replica):
         return replica
     own = open_repository(standby.host, standby.backup)
@@ -121,17 +121,17 @@ def _compare_part(standby: Standby, own: Restic, replica: Replica, backup: Backu
     """Compare the pieces whose turn has come since the last part."""
     now = standby.host.wall_clock()
     last_at = replica.part_compared_at
-    pieces = {target: disk_marks.choose_pieces(size, last_at, now) for target, size in backup.disks.items()}
+    pieces = {target: disk_stamps.choose_pieces(size, last_at, now) for target, size in backup.disks.items()}
     if target := _find_different(standby, own, replica, backup, pieces):
         return _mend(standby, own, replica, backup, target)
-    compared_at = disk_marks.advance_compared(replica.compared_at, last_at, now)
+    compared_at = disk_stamps.advance_compared(replica.compared_at, last_at, now)
     return standby.update(replica.guest, compared_at=compared_at, part_compared_at=now)
 
 
 def _compare_samples(standby: Standby, own: Restic, replica: Replica, backup: Backup) -> Replica:
     standby.report(f"{replica.guest}: comparing samples of its site replica, as no node has counted its latest writes")
     files = own.list_files(backup.id)
-    pieces = {target: disk_marks.choose_samples(catalog.find_pieces(files, target)) for target in backup.disks}
+    pieces = {target: disk_stamps.choose_samples(catalog.find_pieces(files, target)) for target in backup.disks}
     target = _find_different(standby, own, replica, backup, pieces)
     return _mend(standby, own, replica, backup, target) if target else replica
 
@@ -149,7 +149,7 @@ def _find_different(
 
 
 def _is_overdue(standby: Standby, replica: Replica) -> bool:
-    return disk_marks.is_overdue(replica.compared_at, standby.host.wall_clock())
+    return disk_stamps.is_overdue(replica.compared_at, standby.host.wall_clock())
 
 
 def _is_comparable(replica: Replica) -> bool:
@@ -181,12 +181,12 @@ def _compare_all(standby: Standby, own: Restic, replica: Replica, backup: Backup
     now = standby.host.wall_clock()
     disks = {target: standby.open_disk(disk) for target, disk in replica.disks.items() if target in backup.disks}
     # First, so that a write during the comparison shows afterwards.
-    marks = standby.read_marks(replica)
+    stamps = standby.read_stamps(replica)
     standby.report(f"{guest}: comparing its site replica with backup {backup.id}")
     for target, disk in sorted(disks.items()):
         if not disk_comparison.is_same_disk(host, own, backup, target, disk, say=standby.report):
             return _mend(standby, own, replica, backup, target)
-    return standby.update(guest, marks=marks, damage="", compared_at=now, part_compared_at=now)
+    return standby.update(guest, marks=stamps, damage="", compared_at=now, part_compared_at=now)
 
 
 def _mend(standby: Standby, own: Restic, replica: Replica, backup: Backup, target: str) -> Replica:
@@ -212,5 +212,5 @@ def _mend(standby: Standby, own: Restic, replica: Replica, backup: Backup, targe
             stored_disks.restore_disk(host, own, backup, each, disk, say=standby.report)
     standby.report(f"{guest}: its site replica is repaired")
     system_log.write("kvmha", f"{guest}: its site replica is repaired", fields={"EVENT": "site", "GUEST": guest})
-    marks = standby.read_marks(replica)
-    return standby.update(guest, marks=marks, damage="", mended_at=now, compared_at=now, part_compared_at=now)
+    stamps = standby.read_stamps(replica)
+    return standby.update(guest, marks=stamps, damage="", mended_at=now, compared_at=now, part_compared_at=now)

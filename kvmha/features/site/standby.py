@@ -12,15 +12,15 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store.stored_guest import StoredGuest
 from kvmha.errors import no_such
-from kvmha.features.site.disk_writes import read_mark
+from kvmha.features.site.disk_writes import read_stamp
 from kvmha.features.site.guest_claim import claim_guest
 from kvmha.host import Host
-from kvmha.policy.backups import disk_marks
+from kvmha.policy.backups import disk_stamps
 from kvmha.policy.backups.backup_plan import BackupSettings
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.cluster.claims import READ, ClaimKind
 from kvmha.policy.sites.site import Replica, ReplicaDisk, SiteSettings, SiteState
-from kvmha.policy.sites.site_switch import DiskMark
+from kvmha.policy.sites.site_switch import DiskStamp
 from kvmha.tools.domain.disks import Disk
 from kvmha.tools.restic import Restic
 
@@ -153,15 +153,15 @@ class Standby(abc.ABC):
     def describe_disks(self, disks: Mapping[str, ReplicaDisk]) -> dict[str, Disk]:
         """Return those of these disks that the site has, without bringing them to this node."""
 
-    def read_marks(self, replica: Replica) -> dict[str, DiskMark]:
-        """Return the marks of a replica's disks as they are now, by target."""
-        return {target: read_mark(self.host, disk) for target, disk in self.describe_disks(replica.disks).items()}
+    def read_stamps(self, replica: Replica) -> dict[str, DiskStamp]:
+        """Return the stamps of a replica's disks as they are now, by target."""
+        return {target: read_stamp(self.host, disk) for target, disk in self.describe_disks(replica.disks).items()}
 
     def judge_disks(self, replica: Replica) -> str:
-        """Return a verdict of ``disk_marks`` on the time since the disks were recorded, also those of a guest."""
+        """Return a verdict of ``disk_stamps`` on the time since the disks were recorded, also those of a guest."""
         if replica.damage:
-            return disk_marks.WRITTEN
-        return disk_marks.judge_marks(replica.marks, self.read_marks(replica), replica.disks)
+            return disk_stamps.WRITTEN
+        return disk_stamps.judge_stamps(replica.marks, self.read_stamps(replica), replica.disks)
 
     @abc.abstractmethod
     def check_start(self, replica: Replica, stored: StoredGuest, *, needs_place: bool = False) -> tuple[str, ...]:

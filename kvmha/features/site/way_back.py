@@ -20,7 +20,7 @@ from kvmha.features.site.last_changes import LastBackupListener
 from kvmha.features.site.link import Link, SiteError
 from kvmha.features.site.standby import Standby
 from kvmha.host import CommandError
-from kvmha.policy.backups.disk_marks import SAME
+from kvmha.policy.backups.disk_stamps import SAME
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.sites.site import REPLICA, RETURNING, Replica, format_loss, name_taken
 from kvmha.policy.sites.site_messages import BACK_UP, CHECK_RETURN, GUESTS, RESUME, WRITE, Arrival, HomeGuest
@@ -73,7 +73,7 @@ def check_back(
 
 
 def _choose_kept_site(replica: Replica, keep: str) -> str:
-    """Return whose data win: without an order, those that an interrupted way back was told to keep."""
+    """Return whose data win: if none are named, those that an interrupted way back was told to keep."""
     return keep or (replica.keep if replica.state == RETURNING else "")
 
 
@@ -284,7 +284,7 @@ def _stop_and_give_up(
     standby.report(f"{guest}: stopping at {standby.name}, for its final backup")
     last = standby.back_up(guest, is_last=True, hear=listener.hear)
     at = last.at
-    marks = standby.read_marks(replica)
+    stamps = standby.read_stamps(replica)
     taken = (name_taken(replica),)
     if keep != HOME and not link.request(WRITE, taken=taken, at=at, is_next=is_next, changes=listener.changes).at:
         if keep:
@@ -306,7 +306,7 @@ def _stop_and_give_up(
     # If the guest has got or lost a disk here, the replica counts as holding no backup: the next pull compares all.
     backup = last.id if last.disks.keys() == disks.keys() else ""
     return standby.update(
-        guest, stage=RELEASED, disks=disks, backup=backup, at=at, keep=keep, is_twice=False, marks=marks, damage=""
+        guest, stage=RELEASED, disks=disks, backup=backup, at=at, keep=keep, is_twice=False, marks=stamps, damage=""
     )
 
 

@@ -67,7 +67,7 @@ class UnfinishedWork(Record):
     disks: tuple[str, ...] = ()
     """The targets that it is about."""
     order: str = ""
-    """What tells it from another order of that verb: a size, a pool, a disk's name, the old name, a digest."""
+    """What tells it from another request of that verb: a size, a pool, a disk's name, the old name, a digest."""
     since: float | None = None
 
     _json_properties = ("remedies",)
@@ -79,7 +79,7 @@ class UnfinishedWork(Record):
 
 
 def is_refused(verb: str, work: UnfinishedWork, *, disk: str = "", order: str = "") -> bool:
-    """Tell whether work refuses a command on its guest; ``disk`` is the command's target. Its own order passes."""
+    """Tell whether work refuses a command on its guest; ``disk`` is the command's target. The same request passes."""
     if order and (verb, order) == (work.verb, work.order):
         return False
     return verb in REFUSED.get(work.kind, ()) or (disk in work.disks and verb in REFUSED_ON_ITS_DISK.get(work.kind, ()))

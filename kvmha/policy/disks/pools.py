@@ -74,7 +74,7 @@ class PoolDisk(Record):
     guest_uuid: str = ""
     """Of the guest whose definition got it last, and whose data it has: a name may be another guest's by now."""
     order: str = ""
-    """What the command that made it with its guest was told, and the state of its source, as digests."""
+    """Digests of the request that made the disk with its guest: of the arguments, and of the source's state."""
     is_made_whole: bool = False
     """On DRBD, it is younger than kvmha 0.4.0, whose later replicas of a disk lacked data."""
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from kvmha.policy.guests.guest_claims import Claim
 from kvmha.policy.guests.guest_needs import GuestNeeds
+from kvmha.policy.guests.guest_uses import Use
 from kvmha.policy.hosts.host_facts import HostFacts
 from kvmha.policy.hosts.processors import Cpu, NodeProcessor
 from kvmha.policy.hosts.system_facts import LinkAddress as LinkAddress
@@ -45,7 +45,7 @@ class GuestDefinition(Record):
     """Why it cannot be read."""
     lock_s: int = 0
     """How long a server keeps its disks locked after the death of its node."""
-    claims: tuple[Claim, ...] = ()
+    claims: tuple[Use, ...] = ()
     """What no other guest may have, by the names that it has on this node."""
     is_judged: bool = False
     """The node's libvirt was asked whether it takes the definition; if it does not, ``missing`` says so."""

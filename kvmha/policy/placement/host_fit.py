@@ -31,7 +31,7 @@ FILES = "files"
 NOTHING: Mapping[str, int] = {}
 
 
-def guest_claims(guest: GuestDemand, cluster: PlacementCluster) -> dict[str, int] | None:
+def guest_usage(guest: GuestDemand, cluster: PlacementCluster) -> dict[str, int] | None:
     """Return what a guest takes of each countable thing; None where its size is not known."""
     taken = guest.taken_mib
     if taken is None or guest.memory_mib is None:
@@ -154,7 +154,7 @@ class Bins:
         self.left = {name: host_room(host, cluster) or {} for name, host in self.hosts.items()}
         self.guests: dict[str, set[str]] = {name: set() for name in self.hosts}
         self.unknown: dict[str, set[str]] = {name: set() for name in self.hosts}
-        self.claims = {guest.name: guest_claims(guest, cluster) for guest in cluster.guests}
+        self.usages = {guest.name: guest_usage(guest, cluster) for guest in cluster.guests}
         for guest in cluster.guests:
             if guest.node in self.hosts:
                 self.put(guest.name, guest.node)
@@ -170,31 +170,31 @@ class Bins:
         self.guests[host].discard(guest)
 
     def _change(self, guest: str, host: str, sign: int) -> None:
-        claim = self.claims[guest]
-        if claim is None:
+        usage = self.usages[guest]
+        if usage is None:
             (self.unknown[host].add if sign < 0 else self.unknown[host].discard)(guest)
             return
         left = self.left[host]
-        for kind, amount in claim.items():
+        for kind, amount in usage.items():
             left[kind] = left.get(kind, 0) + sign * amount
 
-    def fits(self, claim: Mapping[str, int], host: str) -> bool:
+    def fits(self, usage: Mapping[str, int], host: str) -> bool:
         """Tell whether so much more fits on a host."""
         if self.unknown[host]:
             return False
         left = self.left[host]
-        for kind, amount in claim.items():  # noqa: SIM110 (all() with a generator takes twice as long)
+        for kind, amount in usage.items():  # noqa: SIM110 (all() with a generator takes twice as long)
             if left.get(kind, 0) < amount:
                 return False
         return True
 
-    def short(self, claim: Mapping[str, int], host: str) -> dict[str, int]:
+    def short(self, usage: Mapping[str, int], host: str) -> dict[str, int]:
         """Return by how much a host is short of each thing that lacks."""
         left = self.left[host]
-        lacks = {kind: amount - left.get(kind, 0) for kind, amount in claim.items()}
+        lacks = {kind: amount - left.get(kind, 0) for kind, amount in usage.items()}
         return {kind: amount for kind, amount in lacks.items() if amount > 0}
 
-    def why_full(self, guest: GuestDemand, host: str, claim: Mapping[str, int]) -> Iterator[PlacementReason]:
+    def why_full(self, guest: GuestDemand, host: str, usage: Mapping[str, int]) -> Iterator[PlacementReason]:
         """Yield what keeps a guest from a host because of what else runs there."""
         room_of = self.hosts[host]
         if self.unknown[host]:
@@ -202,11 +202,11 @@ class Bins:
             message = f"the memory of {named}, which runs there, is not known"
             yield _reason(MEMORY_UNKNOWN, guest, room_of, message)
         # Of a host whose memory is not known why_never says so, and no number would mean anything.
-        lacks = {} if room_of.memory_mib is None else self.short(claim, host)
+        lacks = {} if room_of.memory_mib is None else self.short(usage, host)
         for name, lack in lacks.items():
             left = self.left[host].get(name, 0)
             kind, _, detail = name.partition(" ")
-            numbers = {"short": lack, "need": claim[name], "free": left}
+            numbers = {"short": lack, "need": usage[name], "free": left}
             yield _reason(kind, guest, room_of, _describe_shortage(kind, detail, lack, guest.name), **numbers)
         for other in guest.apart:
             if other in self.guests[host]:
@@ -276,7 +276,7 @@ def reasons_against(cluster: PlacementCluster, guest: str, host: str) -> tuple[P
     for member in members:
         demand = member.replace(apart=tuple(sorted(kept_apart[member.name])))
         reasons += static_reasons(demand, place)
-        reasons += bins.why_full(demand, host, bins.claims[member.name] or {})
+        reasons += bins.why_full(demand, host, bins.usages[member.name] or {})
         bins.put(member.name, host)
     return tuple(_unique(reasons))
 
@@ -320,9 +320,9 @@ def rank_hosts(cluster: PlacementCluster, guest: str) -> tuple[HostChoice, ...]:
         bins.take(guest, need.node)
     choices = []
     for host in cluster.hosts:
-        claim = bins.claims[guest]
-        is_known = claim is not None and host.memory_mib is not None and not bins.unknown[host.name]
-        left = bins.left[host.name][MEMORY] - claim[MEMORY] if is_known and claim is not None else None
+        usage = bins.usages[guest]
+        is_known = usage is not None and host.memory_mib is not None and not bins.unknown[host.name]
+        left = bins.left[host.name][MEMORY] - usage[MEMORY] if is_known and usage is not None else None
         reasons = reasons_against(cluster, guest, host.name)
         choices.append(
             HostChoice(host=host.name, score=location_score(need, host.name), left_mib=left, reasons=reasons)

@@ -80,19 +80,19 @@ class PlacementIndex:
         return list(items.values())
 
     def _item(self, members: tuple[str, ...], hosts: tuple[str, ...]) -> PackingItem:
-        claim: dict[str, int] = {}
+        usage: dict[str, int] = {}
         for member in members:
-            for kind, amount in (self.bins.claims[member] or {}).items():
-                claim[kind] = claim.get(kind, 0) + amount
+            for kind, amount in (self.bins.usages[member] or {}).items():
+                usage[kind] = usage.get(kind, 0) + amount
         is_at_odds = any(self.apart[member] & set(members) for member in members)
         return PackingItem(
             name=members[0],
             guests=members,
-            claim=claim,
+            claim=usage,
             hosts=() if is_at_odds else hosts,
             apart=frozenset().union(*(self.apart[member] for member in members)),
             priority=max(self.guests[member].priority for member in members),
-            size=max((amount / max(self._average.get(kind, 0), 1) for kind, amount in claim.items()), default=0.0),
+            size=max((amount / max(self._average.get(kind, 0), 1) for kind, amount in usage.items()), default=0.0),
         )
 
 

@@ -69,14 +69,14 @@ def _movable_guests(survey: PlacementIndex, plan: LossPlan) -> Iterator[tuple[st
     moves = []
     for source in sorted(set(bins.hosts) - set(plan.lost)):
         for guest in sorted(bins.guests[source]):
-            claim = bins.claims[guest]
-            if claim is None or claim[MEMORY] < need or len(survey.blocks[guest]) > 1:
+            usage = bins.usages[guest]
+            if usage is None or usage[MEMORY] < need or len(survey.blocks[guest]) > 1:
                 continue
             targets = set(survey.allowed(survey.guests[guest])) - {source, *plan.lost}
             moves += [
-                (claim[MEMORY], guest, source, target)
+                (usage[MEMORY], guest, source, target)
                 for target in targets
-                if bins.fits(claim, target) and not survey.apart[guest] & bins.guests[target]
+                if bins.fits(usage, target) and not survey.apart[guest] & bins.guests[target]
             ]
     for _, guest, source, target in sorted(moves):
         yield guest, source, target
@@ -90,8 +90,8 @@ def _memory_remedies(survey: PlacementIndex, plan: LossPlan) -> Iterator[Remedy]
             if reason.code == MEMORY and MEMORY in survey.bins.left[reason.place]:
                 short[reason.place] = min(reason.numbers["short"], short.get(reason.place, reason.numbers["short"]))
     best: Remedy | None = None
-    claims = (survey.bins.claims[stranded.guest] or {} for stranded in plan.stranded)
-    most = sum(claim.get(MEMORY, 0) for claim in claims)
+    usages = (survey.bins.usages[stranded.guest] or {} for stranded in plan.stranded)
+    most = sum(usage.get(MEMORY, 0) for usage in usages)
     for host in sorted(short, key=lambda name: (short[name], name))[:HOSTS_TRIED]:
         # What it is short of already, with what runs there, comes on top.
         high = max(most, short[host]) + max(-survey.bins.left[host][MEMORY], 0)

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.policy.backups.backup_records import UpkeepRecord
-from kvmha.policy.sites.site_switch import SERVED, DiskMark, Taken
+from kvmha.policy.sites.site_switch import SERVED, DiskStamp, Taken
 from kvmha.policy.values.formats import format_bytes
 from kvmha.record import Record
 from kvmha.remedy import advise
@@ -87,7 +87,7 @@ class Replica(Record):
     """By target, the new disks that it is written to."""
     old_disks: tuple[ReplicaDisk, ...] = ()
     """Those that are still to be deleted."""
-    marks: Mapping[str, DiskMark] = {}
+    marks: Mapping[str, DiskStamp] = {}
     """By target, what the disks looked like when they were known to hold their backup."""
     compared_at: float = 0.0
     """Since when every piece has been compared with the backup, or written anew."""

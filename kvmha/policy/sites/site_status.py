@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from kvmha.policy.backups import backup_plan, backup_records, backup_upkeep, disk_marks
+from kvmha.policy.backups import backup_plan, backup_records, backup_upkeep, disk_stamps
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
 from kvmha.policy.protection.records import Level
 from kvmha.policy.sites import site, site_switch
@@ -313,7 +313,7 @@ def _judge_replica(replica: Replica, pull: Pull, now: float, rehearse_s: float, 
         )
         return status.replace(remarks=(removed,))
     mended_s = status.mended_age_s or 0.0
-    is_news = status.mended_age_s is not None and mended_s < disk_marks.OVERDUE_S
+    is_news = status.mended_age_s is not None and mended_s < disk_stamps.OVERDUE_S
     since = replica.first_at if rehearsal is None else rehearsal.at
     status = status.replace(
         limit_s=None if age_s is None or replica.was_stopped else overdue_after_s(replica, load),
@@ -393,7 +393,7 @@ def _find_problems(status: ReplicaStatus, pull: Pull) -> Iterator[tuple[Level, s
                 "run " + advise(f"kvmha site pull {guest}") + ", which mends it",
             ),
         )
-    elif (status.comparison_age_s or 0.0) > disk_marks.OVERDUE_S:
+    elif (status.comparison_age_s or 0.0) > disk_stamps.OVERDUE_S:
         yield (
             REDUCED,
             with_remedy(

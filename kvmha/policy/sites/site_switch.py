@@ -53,15 +53,15 @@ class Taken(Record):
     """When it came there. A turn that ends a double run begins later."""
 
 
-class DiskMark(Record):
+class DiskStamp(Record):
     """What could be seen of a disk at a moment without reading it; empty if it was not found."""
 
     place: str = ""
-    """A word for its path, format and layers."""
+    """Identifies the disk's path, format and layers."""
     identity: str = ""
-    """A word that any change of a file changes."""
+    """Changes with any change of a file."""
     counter: str = ""
-    """A word for what counts a device's writes: another node or boot counts anew."""
+    """Identifies the counter of a device's writes: another node or boot counts anew."""
     writes: str = ""
     """The count; of a file its size and time."""
 
@@ -76,7 +76,7 @@ class Absence(Record):
     """Since when the standby has had it, if that is known."""
     at: float = 0.0
     """The time of the backup that its disks here hold; 0 if that is not known."""
-    marks: Mapping[str, DiskMark] = {}
+    marks: Mapping[str, DiskStamp] = {}
     """By target, what they looked like then."""
     next_at: float = 0.0
     """That of the backup that is being written to them."""

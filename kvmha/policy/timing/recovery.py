@@ -107,7 +107,7 @@ def detect_loss(totem: Totem, device: QuorumDeviceTimes | None = None) -> tuple[
 
 
 def decision_time(transition_delay_s: float) -> TimeRange:
-    """Return how long Pacemaker takes from a new membership to its first order.
+    """Return how long Pacemaker takes from a new membership to its first action.
 
     With a transition-delay nothing is being written any more when it begins, so that it need not sleep for a second.
     """

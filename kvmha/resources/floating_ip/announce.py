@@ -9,7 +9,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.networks.network_links import Address, Link
     from kvmha.resources.floating_ip import FloatingIP
-    from kvmha.tools.network.neighbour import AddressClaim, ArpPort, NdpPort
+    from kvmha.tools.network.neighbour import AddressOwner, ArpPort, NdpPort
 
 PROBE_ENDS = (0.25, 0.5, 1.0)
 """Three probes, as in RFC 5227 (section 1.1): the share of the whole time at which the wait after each one ends."""
@@ -39,7 +39,7 @@ def open_port(agent: FloatingIP, link: Link, ip: str) -> ArpPort | NdpPort | Non
     return neighbour.NdpPort(agent.host, link.name, link.index, link.mac, is_router=is_router)
 
 
-def find_owner(agent: FloatingIP, link: Link, port: ArpPort | NdpPort, ip: str, seconds: float) -> AddressClaim | None:
+def find_owner(agent: FloatingIP, link: Link, port: ArpPort | NdpPort, ip: str, seconds: float) -> AddressOwner | None:
     """Return another machine that has an address on a link, or None. Raises OSError."""
     begun = agent.host.now()
     for share in PROBE_ENDS:
@@ -69,7 +69,7 @@ def find_other_owner(agent: FloatingIP, place: Address) -> str | None:
 
 
 def defend(agent: FloatingIP, place: Address) -> None:
-    """Announce an address once more, against another machine's claim (RFC 5227, section 2.4)."""
+    """Announce an address once more, against another machine that uses it (RFC 5227, section 2.4)."""
     announce_address(agent, place, 1)
 
 
@@ -90,7 +90,7 @@ def announce_address(agent: FloatingIP, place: Address, count: int) -> None:
 
 def send_announcements(
     agent: FloatingIP, link: Link, port: ArpPort | NdpPort, ip: str, count: int, *, asks_owner: bool = False
-) -> AddressClaim | None:
+) -> AddressOwner | None:
     """Announce an address and listen meanwhile; return another machine that claims it, or None. Raises OSError.
 
     With ``asks_owner`` each announcement is followed by a probe: Linux does not object to an announcement, but answers
@@ -131,7 +131,7 @@ def gateway_error(agent: FloatingIP, place: Address) -> str | None:
 
 def hear_other_owner(
     agent: FloatingIP, link: Link, port: ArpPort | NdpPort, ip: str, seconds: float
-) -> AddressClaim | None:
+) -> AddressOwner | None:
     """Return the next other machine that has an address, or None when the time is up.
 
     This node's own frames may come back through another member of a bond. Of two machines that probe at the same time
@@ -140,9 +140,9 @@ def hear_other_owner(
     deadline = agent.host.now() + seconds
     own_macs: set[str] = set()
     while True:
-        claim = port.hear(ip, max(deadline - agent.host.now(), 0))
-        if claim is None:
+        owner = port.hear(ip, max(deadline - agent.host.now(), 0))
+        if owner is None:
             return None
         own_macs = own_macs or {other.mac.hex(":") for other in rtnetlink.links()}
-        if claim.who not in own_macs and not (claim.is_probe and claim.who > link.mac.hex(":")):
-            return claim.replace(who=claim.who or "another machine that asks for it")
+        if owner.who not in own_macs and not (owner.is_probe and owner.who > link.mac.hex(":")):
+            return owner.replace(who=owner.who or "another machine that asks for it")

@@ -14,7 +14,7 @@ from kvmha.tools.network import ip, rtnetlink
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.resources.floating_ip import FloatingIP
-    from kvmha.tools.network.neighbour import AddressClaim, ArpPort, NdpPort
+    from kvmha.tools.network.neighbour import AddressOwner, ArpPort, NdpPort
 
 POLL = 0.05
 """Seconds between two checks while waiting."""
@@ -93,7 +93,7 @@ def _add_address(
 
 def _announce_and_listen(
     agent: FloatingIP, link: Link, port: ArpPort | NdpPort, address: str, announce_at: float
-) -> AddressClaim | None:
+) -> AddressOwner | None:
     """Announce a new address; return another machine that claims it before that or meanwhile, or None."""
     asks_owner = _checks_duplicates(agent)
     try:
@@ -119,7 +119,7 @@ def _withdraw_address(agent: FloatingIP, address: str) -> None:
         stop.remove_address(agent, place)
 
 
-def _hand_back(agent: FloatingIP, port: ArpPort | NdpPort, address: str, owner: AddressClaim) -> None:
+def _hand_back(agent: FloatingIP, port: ArpPort | NdpPort, address: str, owner: AddressOwner) -> None:
     """Undo the announcements: the neighbours would send the owner's packets to this node until their entries age."""
     if owner.is_probe or not agent.param("arp_count"):
         return
@@ -129,7 +129,7 @@ def _hand_back(agent: FloatingIP, port: ArpPort | NdpPort, address: str, owner: 
         agent.report.log(f"{address}: cannot tell the neighbours that {owner.who} has it: {error}", warning=True)
 
 
-def _duplicate_error(link: Link, address: str, owner: AddressClaim) -> OcfError:
+def _duplicate_error(link: Link, address: str, owner: AddressOwner) -> OcfError:
     return OcfError(codes.ERR_GENERIC, f"{address} on {link.name} is in use by another machine, {owner.who}")
 
 

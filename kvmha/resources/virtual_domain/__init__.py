@@ -408,9 +408,9 @@ class VirtualDomain(Agent):
         elif guest_state.is_paused_by_operation(state):
             state, operation = qemu_process.read_operation(self.host, guest) or (state, None)
             if operation == "migration in":
-                from kvmha.resources.virtual_domain.migration import incoming_copy
+                from kvmha.resources.virtual_domain.migration import incoming_domain
 
-                operation = "" if incoming_copy.is_abandoned(self, state.pid) else operation
+                operation = "" if incoming_domain.is_abandoned(self, state.pid) else operation
         names = guest_state.StateSettings._fields
         settings = guest_state.StateSettings(**{name: self.param(name) for name in names})
         judgement = guest_state.judge_state(state, settings, operation)

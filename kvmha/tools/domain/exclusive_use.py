@@ -1,4 +1,4 @@
-"""What a definition claims for its guest alone, by the names that stand in it."""
+"""What a definition uses for its guest alone, by the names that stand in it."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import posixpath
 from collections.abc import Iterable, Iterator
 from xml.etree.ElementTree import Element
 
-from kvmha.policy.guests.guest_claims import ADDRESS, ON_NODE, READS, SHARES, STANDS_ON, WRITES, Claim
+from kvmha.policy.guests.guest_uses import ADDRESS, ON_NODE, READS, SHARES, STANDS_ON, WRITES, Use
 from kvmha.tools.domain import find_attribute, parse_nvram, parse_tree
 from kvmha.tools.domain.disks import Disk, Image
 from kvmha.tools.domain.needs import find_host_devices
@@ -28,14 +28,14 @@ ON_NODE_PATHS = (
 """Element, attribute and name of what a node has only once."""
 
 
-def disk_claims(disks: Iterable[Disk]) -> Iterator[Claim]:
-    """Yield the claims of disks and of the images below them."""
+def disk_uses(disks: Iterable[Disk]) -> Iterator[Use]:
+    """Yield the uses of disks and of the images below them."""
     for disk in disks:
         use = (SHARES if disk.is_shareable else WRITES) if disk.is_written else READS
         for image in disk.images:
             if image.label:
                 start, size = image.slice or (0, 0)
-                yield Claim(
+                yield Use(
                     use=use if image is disk.image and not disk.is_transient else STANDS_ON,
                     label=disk.image.label,
                     keys=tuple(_keys(image)),
@@ -58,16 +58,16 @@ def _keys(image: Image) -> Iterator[str]:
         yield f"{image.label} {[sorted(server.items()) for server in image.servers]}"
 
 
-def other_claims(xml: str, *, is_running: bool = False) -> Iterator[Claim]:
-    """Yield the claims beside those of disks. A guest that ``is_running`` has also the ports that libvirt gave it."""
+def other_uses(xml: str, *, is_running: bool = False) -> Iterator[Use]:
+    """Yield the uses other than disks. A guest that ``is_running`` has also the ports that libvirt gave it."""
     domain = parse_tree(xml)
     for path in filter(None, (parse_nvram(xml), find_attribute(domain, "devices/tpm/backend/source", "path"))):
-        yield Claim(use=WRITES, label=path, keys=(posixpath.normpath(path),))
+        yield Use(use=WRITES, label=path, keys=(posixpath.normpath(path),))
     for mac in domain.findall("devices/interface/mac[@address]"):
         address = ":".join(part.zfill(2) for part in mac.get("address", "").lower().split(":"))
-        yield Claim(use=ADDRESS, label=f"MAC address {address}", keys=(address,))
+        yield Use(use=ADDRESS, label=f"MAC address {address}", keys=(address,))
     for label in dict.fromkeys(_on_node(domain, is_running)):
-        yield Claim(use=ON_NODE, label=label, keys=(label,))
+        yield Use(use=ON_NODE, label=label, keys=(label,))
 
 
 def _on_node(domain: Element, is_running: bool) -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""What DRBD is told to do. Each order goes to the kernel by drbdsetup and needs no configuration file, but bringing up.
+"""The commands that change DRBD. They use drbdsetup and need no configuration file, except to bring a resource up.
 
 DRBD 9 takes the name of a resource where 8.4 wants the minor number of each of its devices; which of the two the kernel
 is shows in what it tells of a replica.
@@ -38,8 +38,8 @@ def up_without_connect_argvs(
 ) -> tuple[tuple[str, ...], ...]:
     """Do what ``up`` does, but for connecting (drbdadm(8)); DRBD 9 has to hear of its peers before it can connect."""
     peers = ("new-peer", "new-path", "peer-device-options") if is_nine else ()
-    orders = ("new-resource", "new-minor", *peers, "attach")
-    return tuple((*drbdadm_argv(configuration), order, resource) for order in orders)
+    verbs = ("new-resource", "new-minor", *peers, "attach")
+    return tuple((*drbdadm_argv(configuration), verb, resource) for verb in verbs)
 
 
 def create_metadata_argv(resource: str, *, peers: int | None) -> tuple[str, ...]:
@@ -132,10 +132,10 @@ def verify_argv(resource: str, configuration: str = DEFAULT_CONFIGURATION) -> tu
     return (*drbdadm_argv(configuration), "verify", resource)
 
 
-def _per_resource_or_minor(replica: Replica, order: str, *options: str) -> list[tuple[str, ...]]:
+def _per_resource_or_minor(replica: Replica, verb: str, *options: str) -> list[tuple[str, ...]]:
     if is_version_9(replica):
-        return [("drbdsetup", order, replica.resource, *options)]
-    return [("drbdsetup", order, str(minor), *options) for minor in replica.minors]
+        return [("drbdsetup", verb, replica.resource, *options)]
+    return [("drbdsetup", verb, str(minor), *options) for minor in replica.minors]
 
 
 def lower_device_argv(resource: str, volume: int) -> tuple[str, ...]:

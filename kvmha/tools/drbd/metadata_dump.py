@@ -45,7 +45,7 @@ def format_dump(size: int) -> str:
     return HEAD.format(sectors=size // 512)
 
 
-def format_marks(size: int, parts: Iterable[tuple[int, int]]) -> str:
+def format_bits(size: int, parts: Iterable[tuple[int, int]]) -> str:
     """Return the input of ``mark_argv`` that marks at least these parts of a disk."""
     # A line of the dump has four words.
     lines = byte_ranges.merge(byte_ranges.widen(parts, 4 * WORD), gap=size // MOST_PARTS)
@@ -54,7 +54,7 @@ def format_marks(size: int, parts: Iterable[tuple[int, int]]) -> str:
     )
 
 
-def parse_marks(dump: str) -> Ranges:
+def parse_bits(dump: str) -> Ranges:
     """Return the parts of a disk that whole words of a dump's bitmap mark."""
     bitmap = re.sub("#.*", "", dump).partition("bm {")[2]
     marked = []

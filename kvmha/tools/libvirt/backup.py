@@ -74,8 +74,8 @@ class RunningDisk(Record):
     """The checkpoint from which on the job tells its written blocks; empty for none."""
 
 
-class BackupOrder(Record):
-    """What a backup job is to serve."""
+class JobRequest(Record):
+    """The disks that a backup job serves, and where."""
 
     disks: tuple[RunningDisk, ...]
     folder: str
@@ -99,12 +99,12 @@ class GuestBackup(Libvirt):
 
         return self._on_domain(guest, query) or ()
 
-    def start_backup(self, guest: GuestIdentity, order: BackupOrder) -> None:
+    def start_backup(self, guest: GuestIdentity, request: JobRequest) -> None:
         """Begin a job that serves each disk under its target's name. Raises LibvirtError."""
 
         def act(libvirt: Any, domain: Any) -> bool:
-            flags = libvirt.VIR_DOMAIN_BACKUP_BEGIN_REUSE_EXTERNAL if order.secret else 0
-            domain.backupBegin(backup_xml(order), None, flags)
+            flags = libvirt.VIR_DOMAIN_BACKUP_BEGIN_REUSE_EXTERNAL if request.secret else 0
+            domain.backupBegin(backup_xml(request), None, flags)
             return True
 
         if not self._on_domain(guest, act, limit=BEGIN_LIMIT):
@@ -261,21 +261,21 @@ def scratch_path(folder: str, target: str, prefix: str = PREFIX) -> str:
     return f"{folder}/{prefix}-{target}.scratch"
 
 
-def backup_xml(order: BackupOrder) -> str:
+def backup_xml(request: JobRequest) -> str:
     """Return the description of a job (libvirt's formatbackup)."""
     from xml.sax.saxutils import quoteattr
 
     disks = []
-    key = f"<secret type='passphrase' uuid='{order.secret}'/>"
-    encryption = f"<encryption format='luks'>{key}</encryption>" if order.secret else ""
-    for disk in order.disks:
+    key = f"<secret type='passphrase' uuid='{request.secret}'/>"
+    encryption = f"<encryption format='luks'>{key}</encryption>" if request.secret else ""
+    for disk in request.disks:
         since = f" backupmode='incremental' incremental={quoteattr(disk.since)}" if disk.since else ""
         disks.append(
             f"<disk name={quoteattr(disk.target)} backup='yes' type='file'{since} exportname={quoteattr(disk.target)}>"
-            f"<scratch file={quoteattr(scratch_path(order.folder, disk.target, order.prefix))}>"
+            f"<scratch file={quoteattr(scratch_path(request.folder, disk.target, request.prefix))}>"
             f"{encryption}</scratch></disk>"
         )
-    socket = quoteattr(socket_path(order.folder, order.prefix))
+    socket = quoteattr(socket_path(request.folder, request.prefix))
     return (
         f"<domainbackup mode='pull'><server transport='unix' socket={socket}/>"
         f"<disks>{''.join(disks)}</disks></domainbackup>"

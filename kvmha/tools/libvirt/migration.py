@@ -167,28 +167,28 @@ class GuestMigration(Connection):
         self._on_domain(guest, lambda _libvirt, domain: domain.migrateStartPostCopy(0))
 
     def migrate(
-        self, guest: GuestIdentity, order: Migration, timeout: float, watch: Callable[[], object] | None = None
+        self, guest: GuestIdentity, request: Migration, timeout: float, watch: Callable[[], object] | None = None
     ) -> None:
         """Move a guest live, and return when it runs on the target; ``watch`` is called twice a second meanwhile.
 
         Raises LibvirtSilent when that takes longer than ``timeout`` seconds; the migration then still goes on, and ends
-        with us unless the order says PEER2PEER. Raises MoveRefused where the target is known not to have run the guest.
+        with us unless the request says PEER2PEER. Raises MoveRefused if the target is known not to have run the guest.
         """
 
         def move(libvirt: Any, connection: Any) -> None:
             domain = find_domain(libvirt, connection, guest)
             if domain is None:
                 raise LibvirtError(f"says: {guest.label} is no longer on this node")
-            if order.downtime_ms:
+            if request.downtime_ms:
                 # QEMU keeps the limit as a parameter, so it can be set before the job begins.
-                domain.migrateSetMaxDowntime(order.downtime_ms, 0)
-            flags = migration_flags(libvirt, order)
-            wishes = _migration_parameters(libvirt, order)
+                domain.migrateSetMaxDowntime(request.downtime_ms, 0)
+            flags = migration_flags(libvirt, request)
+            wishes = _migration_parameters(libvirt, request)
             if flags & libvirt.VIR_MIGRATE_PEER2PEER:
-                domain.migrateToURI3(order.target_uri, wishes, flags)
+                domain.migrateToURI3(request.target_uri, wishes, flags)
                 return
             # Without an event loop no keepalive runs on it (virConnectSetKeepAlive). That is wanted: see moving.
-            target = libvirt.open(order.target_uri)
+            target = libvirt.open(request.target_uri)
             try:
                 domain.migrate3(target, wishes, flags)
             except libvirt.libvirtError as error:
@@ -335,10 +335,10 @@ def parse_progress(stats: dict[str, Any], *, is_post_copy: bool, is_handed_over:
     )
 
 
-def migration_flags(libvirt: Any, order: Migration) -> int:
+def migration_flags(libvirt: Any, request: Migration) -> int:
     """Return the flags of a migration. Raises LibvirtError for one that this libvirt does not know."""
     # An I/O error during the move ends it, instead of carrying a guest that stands still to the other side.
-    names = ["LIVE", "ABORT_ON_ERROR", *(["PERSIST_DEST"] if order.is_persistent else []), *order.flags]
+    names = ["LIVE", "ABORT_ON_ERROR", *(["PERSIST_DEST"] if request.is_persistent else []), *request.flags]
     unknown = [name for name in names if not hasattr(libvirt, f"VIR_MIGRATE_{name}")]
     if unknown:
         raise LibvirtError(
@@ -350,12 +350,12 @@ def migration_flags(libvirt: Any, order: Migration) -> int:
     return flags
 
 
-def _migration_parameters(libvirt: Any, order: Migration) -> dict[str, Any]:
-    wishes = {name: list(value) if isinstance(value, tuple) else value for name, value in order.parameters.items()}
-    if order.migrate_uri:
-        wishes[libvirt.VIR_MIGRATE_PARAM_URI] = order.migrate_uri
-    if order.bandwidth_mib:
-        wishes[libvirt.VIR_MIGRATE_PARAM_BANDWIDTH] = order.bandwidth_mib
+def _migration_parameters(libvirt: Any, request: Migration) -> dict[str, Any]:
+    wishes = {name: list(value) if isinstance(value, tuple) else value for name, value in request.parameters.items()}
+    if request.migrate_uri:
+        wishes[libvirt.VIR_MIGRATE_PARAM_URI] = request.migrate_uri
+    if request.bandwidth_mib:
+        wishes[libvirt.VIR_MIGRATE_PARAM_BANDWIDTH] = request.bandwidth_mib
     return wishes
 
 

@@ -36,7 +36,7 @@ _SO_BINDTODEVICE = 25
 _IPV6_JOIN_GROUP = 20
 
 
-class AddressClaim(Record):
+class AddressOwner(Record):
     """One sign of a machine that has an address, or is about to take it."""
 
     who: str
@@ -58,7 +58,7 @@ class ArpPort:
         for operation, target in ((_REQUEST, _NOBODY), (_REPLY, _BROADCAST)):
             self._raw.send(arp_frame(self._mac, operation, _ipv4(address), target, _ipv4(address)))
 
-    def hand_back(self, address: str, owner: AddressClaim) -> None:
+    def hand_back(self, address: str, owner: AddressOwner) -> None:
         """Tell everybody the owner's Ethernet address. The frame has ours, or switches would learn a wrong port."""
         mac = bytes.fromhex(owner.who.replace(":", ""))
         frame = arp_frame(mac, _REQUEST, _ipv4(address), _NOBODY, _ipv4(address))
@@ -72,13 +72,13 @@ class ArpPort:
         """Ask who has an address, as the one who has ``source``."""
         self._raw.send(arp_frame(self._mac, _REQUEST, _ipv4(source), _NOBODY, _ipv4(address)))
 
-    def hear(self, address: str, seconds: float) -> AddressClaim | None:
+    def hear(self, address: str, seconds: float) -> AddressOwner | None:
         """Return the next sign of another machine with that address, or None when the time is over."""
         until = self._host.now() + seconds
         while _wait_for_data(self._host, self._raw, until):
-            claim = parse_arp(self._raw.recv(2048), _ipv4(address))
-            if claim:
-                return claim
+            owner = parse_arp(self._raw.recv(2048), _ipv4(address))
+            if owner:
+                return owner
         return None
 
     def close(self) -> None:
@@ -107,7 +107,7 @@ class NdpPort:
         message = icmp_message(_ADVERTISEMENT, self._flags, _ipv6(address), _TARGET_OPTION, self._mac)
         self._send(_ALL_NODES, _ipv6(address), message)
 
-    def hand_back(self, address: str, _owner: AddressClaim) -> None:
+    def hand_back(self, address: str, _owner: AddressOwner) -> None:
         """Have the owner tell everybody: it answers a probe to all nodes (RFC 4861, section 7.2.4)."""
         self.probe(address)
 
@@ -121,14 +121,14 @@ class NdpPort:
         question = icmp_message(_SOLICITATION, 0, _ipv6(address), _SOURCE_OPTION, self._mac)
         self._send(_solicited(address), _ipv6(source), question)
 
-    def hear(self, address: str, seconds: float) -> AddressClaim | None:
+    def hear(self, address: str, seconds: float) -> AddressOwner | None:
         """Return the next sign of another machine with that address, or None when the time is over."""
         until = self._host.now() + seconds
         while _wait_for_data(self._host, self._ears, until):
             message, sender = self._ears.recvfrom(2048)
-            claim = parse_icmp(message, sender[0], _ipv6(address))
-            if claim:
-                return claim
+            owner = parse_icmp(message, sender[0], _ipv6(address))
+            if owner:
+                return owner
         return None
 
     def close(self) -> None:
@@ -177,7 +177,7 @@ def ipv6_frame(mac: bytes, source: bytes, group: bytes, message: bytes) -> bytes
     return b"\x33\x33" + group[12:] + mac + struct.pack("!H", _ETH_IPV6) + head + message
 
 
-def parse_arp(frame: bytes, address: bytes) -> AddressClaim | None:
+def parse_arp(frame: bytes, address: bytes) -> AddressOwner | None:
     """Return who claims an address in an ARP packet, or wants it (RFC 5227, section 2.1.1); None for all others."""
     if len(frame) < 42 or frame[12:20] != struct.pack("!HHHBB", _ETH_ARP, 1, 0x0800, 6, 4):
         return None
@@ -185,18 +185,18 @@ def parse_arp(frame: bytes, address: bytes) -> AddressClaim | None:
     sender = frame[28:32]
     target = frame[38:42]
     is_probe = sender == bytes(4) and target == address and frame[20:22] == struct.pack("!H", _REQUEST)
-    return AddressClaim(who=mac.hex(":"), is_probe=is_probe) if is_probe or sender == address else None
+    return AddressOwner(who=mac.hex(":"), is_probe=is_probe) if is_probe or sender == address else None
 
 
-def parse_icmp(message: bytes, sender: str, address: bytes) -> AddressClaim | None:
+def parse_icmp(message: bytes, sender: str, address: bytes) -> AddressOwner | None:
     """Return who claims an address in an ICMPv6 message, or wants it (RFC 4862, section 5.4.3); None for all others."""
     if len(message) < 24 or message[8:24] != address:
         return None
     if message[0] == _ADVERTISEMENT:
         has_mac = message[24:26] == struct.pack("!BB", _TARGET_OPTION, 1) and len(message) >= 32
-        return AddressClaim(who=message[26:32].hex(":") if has_mac else sender.partition("%")[0])
+        return AddressOwner(who=message[26:32].hex(":") if has_mac else sender.partition("%")[0])
     if message[0] == _SOLICITATION and sender.partition("%")[0] == "::":
-        return AddressClaim(who="", is_probe=True)
+        return AddressOwner(who="", is_probe=True)
     return None
 
 

@@ -138,11 +138,11 @@ class Caller:
         """Give new metadata a bitmap that marks one block, and the generation from which that of n1 counts."""
         (source,) = generation.parse(self.run("n1", *generation.get_gi_argv(name)).out)
         device = f"/dev/pools/{name}-md"
-        marks = metadata_dump.format_marks(8 << 20, [(int(block) * BLOCK, BLOCK)])
+        marks = metadata_dump.format_bits(8 << 20, [(int(block) * BLOCK, BLOCK)])
         restore = ("sh", "-c", RESTORE, "/run/dump", *metadata_dump.restore_argv(minor, device))
         assert self.run(node, *restore, given=metadata_dump.format_dump(8 << 20)).rc == 0
         assert self.run(node, *metadata_dump.mark_argv(device), given=marks).rc == 0
-        marked = metadata_dump.parse_marks(self.run(node, *metadata_dump.dump_argv(minor, device)).out)
+        marked = metadata_dump.parse_bits(self.run(node, *metadata_dump.dump_argv(minor, device)).out)
         assert marked == byte_ranges.widen([(int(block) * BLOCK, BLOCK)], 1 << 20)
         assert self.run(node, *metadata_dump.set_generation_argv(minor, device, source.base)).rc == 0
 

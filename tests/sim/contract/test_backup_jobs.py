@@ -11,7 +11,7 @@ from kvmha.features.backup.backup_job import URI, Base, open_running_view
 from kvmha.host import Host
 from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.tools.domain.disks import parse_hard_disks
-from kvmha.tools.libvirt.backup import BackupOrder, GuestBackup, RunningDisk, scratch_path, socket_path
+from kvmha.tools.libvirt.backup import GuestBackup, JobRequest, RunningDisk, scratch_path, socket_path
 from kvmha.tools.libvirt.disk_changes import DiskChanges
 from kvmha.tools.libvirt.running_snapshots import RunningSnapshots
 from kvmha.tools.nbd import nbd_export
@@ -64,7 +64,7 @@ class Guest:
 
     def begin(self, since=""):
         disks = (RunningDisk(target="vda", size=0, since=since), RunningDisk(target="vdb", size=0))
-        return attempt(self.libvirt.start_backup, WEB1, BackupOrder(disks=disks, folder=self.folder))
+        return attempt(self.libvirt.start_backup, WEB1, JobRequest(disks=disks, folder=self.folder))
 
     def abort(self):
         self.libvirt.abort_job(WEB1)

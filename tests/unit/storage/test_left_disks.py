@@ -31,7 +31,7 @@ def test_the_agent_refuses_only_a_definition_from_before_the_move(monkeypatch):
 
     def start(stored):
         monkeypatch.setattr(guest_definitions, "query", lambda *_, **__: {"web1": stored})
-        disk_record.claim_disks(agent, SimpleNamespace(xml=stored.xml, guest=SimpleNamespace(name="web1", uuid="")))
+        disk_record.record_places(agent, SimpleNamespace(xml=stored.xml, guest=SimpleNamespace(name="web1", uuid="")))
 
     with pytest.raises(OcfError, match=r"has left /srv/old\.raw for /srv/new\.raw"):
         start(BEFORE)

@@ -37,7 +37,7 @@ READERS = {
     "KILLED_AGENT": daemons.read_kill_time,
     "KNOWN_GUESTS": lambda host: started_domains.parse(files.KNOWN_GUESTS.entry("web1").read_text(host)),
     "LASTING_DRILL_FAULT": node_fault.find_fault,
-    "MEMORY_CLAIMS": lambda host: node_memory._read_claims(host, "db1"),
+    "RESERVED_MEMORY": lambda host: node_memory._read_reserved(host, "db1"),
     "MIGRATIONS": lambda host: migration_history.read(host, "web1"),
     "MIGRATION_CHECKS": lambda host: migration_checks.read(host, "web1"),
     "PACEMAKER_SENT_ALERTS": lambda host: held_back.read_counts(host, files.PACEMAKER_SENT_ALERTS),

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 LIMIT_S = 20.0
 
 
-def claim_disks(agent: VirtualDomain, definition: Definition) -> None:
+def record_places(agent: VirtualDomain, definition: Definition) -> None:
     """Record the disks of a guest that is about to start. Raises OcfError if they are not the recorded ones."""
     _refuse_left_disks(agent, definition)
     places = _find_places(agent, definition.xml)

@@ -171,15 +171,15 @@ class GuestMigration:
         )
         self.control = control
         downtime_ms = control.course.downtime_ms
-        order = migration_parameters.build_migration(
+        request = migration_parameters.build_migration(
             self.agent, self.target, downtime_ms=downtime_ms, is_persistent=is_persistent, memory_uri=memory_uri
         )
-        order = migration_address.avoid_dead_link(self.agent, order, self.peer)
-        control.address = migration_uri.host_of(order.migrate_uri or order.target_uri)
+        request = migration_address.avoid_dead_link(self.agent, request, self.peer)
+        control.address = migration_uri.host_of(request.migrate_uri or request.target_uri)
         if not may_post_copy:
-            order = order.replace(flags=tuple(flag for flag in order.flags if flag != "POSTCOPY"))
+            request = request.replace(flags=tuple(flag for flag in request.flags if flag != "POSTCOPY"))
         try:
-            self.libvirt.migrate(self.guest, order, timeout=limit, watch=control.check)
+            self.libvirt.migrate(self.guest, request, timeout=limit, watch=control.check)
         except LibvirtSilent:
             self._was_aborted = bool(control.abort_reason)
             self._recover(control.abort_reason or f"it had not finished after {limit:.0f} s")

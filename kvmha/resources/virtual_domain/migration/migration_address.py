@@ -39,20 +39,20 @@ def choose_memory_uri(agent: VirtualDomain, target: str, peer: Libvirt) -> str:
     return migration_uri.migrate_uri(host, agent.param("migrateport"))
 
 
-def avoid_dead_link(agent: VirtualDomain, order: Migration, peer: Libvirt) -> Migration:
+def avoid_dead_link(agent: VirtualDomain, request: Migration, peer: Libvirt) -> Migration:
     """Return a migration that takes another link where the usual one is dead. Raises LibvirtError."""
-    target_uri = with_detour(agent.host, order.target_uri)
-    usual = order.migrate_uri
-    if target_uri != order.target_uri and not usual and not migration_parameters.is_tunnelled(agent):
+    target_uri = with_detour(agent.host, request.target_uri)
+    usual = request.migrate_uri
+    if target_uri != request.target_uri and not usual and not migration_parameters.is_tunnelled(agent):
         usual = migration_uri.migrate_uri(_configured_address(peer) or peer.hostname(), None)
     memory_uri = with_detour(agent.host, usual)
     if memory_uri == usual:
-        return order.replace(target_uri=target_uri)
+        return request.replace(target_uri=target_uri)
     name = migration_uri.host_of(usual)
     agent.report.log(f"migrating to {memory_uri}, as the link to {name} is dead", warning=True)
     # QEMU checks the certificate for the same name as always.
     checked = {"tls.destination": name} if migration_parameters.is_encrypted(agent) else {}
-    return order.replace(target_uri=target_uri, migrate_uri=memory_uri, parameters={**checked, **order.parameters})
+    return request.replace(target_uri=target_uri, migrate_uri=memory_uri, parameters={**checked, **request.parameters})
 
 
 def _configured_address(peer: Libvirt) -> str:

@@ -60,7 +60,7 @@ def monitor_ended(agent: VirtualDomain, guest: GuestIdentity) -> int:
         is_in_time = host.now() - float(ordered_at) < STOP_WITHIN_S
         return codes.SUCCESS if is_in_time else _report(agent, f"{label} was shut down from inside")
     try:
-        obstacle = _find_doubt(agent) or _order_stop(agent)
+        obstacle = _find_doubt(agent) or _request_stop(agent)
     except (CommandError, UserError, OcfError, OSError, ImportError) as error:
         obstacle = str(error)
     if obstacle:
@@ -100,7 +100,7 @@ def _find_doubt(agent: VirtualDomain) -> str:
     return next((f"it has {name}" for pattern, name in LOOKS_LIKE_SHUTDOWN.items() if re.search(pattern, xml)), "")
 
 
-def _order_stop(agent: VirtualDomain) -> str:
+def _request_stop(agent: VirtualDomain) -> str:
     """Have the cluster stop the guest, as kvmha guest stop does; return why not. Raises CommandError, UserError."""
     from kvmha.tools.pacemaker import cib, crm_mon
     from kvmha.tools.pacemaker.cib import target_role

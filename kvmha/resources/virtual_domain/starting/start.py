@@ -99,7 +99,7 @@ class GuestStart:
         pools_and_networks.prepare_resources(agent, self.libvirt, definition.xml)
         disk_copy_state.restore_before_start(agent)
         start_checks.check_start(agent, definition, cluster_answer)
-        disk_record.claim_disks(agent, definition)
+        disk_record.record_places(agent, definition)
         if not guest.uuid:
             agent.report.log(
                 f"{guest.name}: no <uuid> in {agent.source}: libvirt makes another at every start, and only the name "
@@ -201,13 +201,13 @@ class GuestStart:
         """Have libvirt restore the guest from its saved state, or boot it if there is none."""
         agent = self.agent
         guest = definition.guest
-        saved = saved_state.claim_memory_state(agent, guest, self.libvirt)
+        saved = saved_state.take_memory_state(agent, guest, self.libvirt)
         if saved:
             try:
                 self._start_when_unlocked(definition, lambda: self.libvirt.restore(saved))
             except LibvirtError:
                 if not self._may_be_running(guest):
-                    saved_state.return_claimed(agent, saved)
+                    saved_state.return_taken(agent, saved)
                 raise
             saved_state.remove_used(agent, saved)
             return

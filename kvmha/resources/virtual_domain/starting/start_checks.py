@@ -40,11 +40,11 @@ def check_start(agent: VirtualDomain, definition: Definition, cluster_answer: pe
         "peers": tuple(peer_check.query_peers(agent, guest, cluster_answer)),
         "disks": tuple(node_disks.gather_disks(agent, disks)),
         "node": peer_check.own_name(agent) if checks_memory else "",
-        "memory": tuple(node_memory.claim_memory(agent, guest, memory)) if checks_memory else (),
+        "memory": tuple(node_memory.reserve_memory(agent, guest, memory)) if checks_memory else (),
     }
     refusals = start_checks.start_errors(**inputs)
     if refusals:
-        node_memory.release_claim(agent)
+        node_memory.release_memory(agent)
         _record_refusal(agent, guest.name, inputs, refusals)
         raise OcfError(codes.ERR_GENERIC, "; ".join(refusals))
 

@@ -98,7 +98,7 @@ def save_instead(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -
 # ----------------------------------------------------------- the way back, at a start
 
 
-def claim_memory_state(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> str:
+def take_memory_state(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> str:
     """Reserve the saved state from which a guest continues; return its path, or nothing if there is none.
 
     Raises OcfError for a state that is not the guest's, LibvirtError if libvirt does not answer.
@@ -107,11 +107,11 @@ def claim_memory_state(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libv
         return ""
     state = _state_path(agent, guest)
     draft = _draft_path(agent, guest)
-    claimed_path = f"{_state_path(agent, guest)}.restoring"
+    taken_path = f"{_state_path(agent, guest)}.restoring"
     try:
-        if _exists(agent, claimed_path):
+        if _exists(agent, taken_path):
             agent.report.log(
-                f"{claimed_path}: not used, as an interrupted start left it and the guest may have run since",
+                f"{taken_path}: not used, as an interrupted start left it and the guest may have run since",
                 warning=True,
             )
         if _exists(agent, draft):
@@ -119,26 +119,26 @@ def claim_memory_state(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libv
         if not _exists(agent, state):
             return ""
         _check_state(libvirt, guest, state)
-        _rename(agent, state, claimed_path)
+        _rename(agent, state, taken_path)
     except OSError as error:
         raise OcfError(codes.ERR_GENERIC, f"snapshot: {state}: {error.strerror}") from None
-    return claimed_path
+    return taken_path
 
 
-def return_claimed(agent: VirtualDomain, claimed: str) -> None:
+def return_taken(agent: VirtualDomain, taken: str) -> None:
     """Give a reserved state its name back, as libvirt did not restore it."""
     try:
-        _rename(agent, claimed, claimed[: -len(".restoring")])
+        _rename(agent, taken, taken[: -len(".restoring")])
     except (CommandError, OSError) as error:
-        agent.report.log(f"the saved state stays in {claimed}: {error}", warning=True)
+        agent.report.log(f"the saved state stays in {taken}: {error}", warning=True)
 
 
-def remove_used(agent: VirtualDomain, claimed: str) -> None:
+def remove_used(agent: VirtualDomain, taken: str) -> None:
     """Remove a state from which the guest now runs."""
     try:
-        _remove(agent, claimed)
+        _remove(agent, taken)
     except (CommandError, OSError) as error:
-        agent.report.log(f"{claimed} was not removed, and will not be used again: {error}", warning=True)
+        agent.report.log(f"{taken} was not removed, and will not be used again: {error}", warning=True)
 
 
 def _finish_save(agent: VirtualDomain, libvirt: Libvirt, draft: str, state: str) -> None:

@@ -19,7 +19,7 @@ LIFETIME_S = 3600
 
 
 def add(root: Element, guest: str, node: str, *, now: float, kind: str = STAY) -> None:
-    """Have a guest prefer its node for LIFETIME_S, or until ``move_constraint`` orders something else."""
+    """Have a guest prefer its node for LIFETIME_S, or until ``move_constraint`` moves it."""
     holds.remove(root, [holds.find(root, guest, *STAYS)])
     holds.add(root, holds.CibHold(kind=kind, resource=guest, node=node, until=int(now) + LIFETIME_S))
 
@@ -32,7 +32,7 @@ def keep_targets(before: Element, root: Element, *, now: float) -> None:
     """
     if len(root.findall("configuration/nodes/node")) < 3:
         return
-    # The command that moves a guest may also take its order back.
+    # The command that moves a guest may also take the move back.
     ordered = {*move_constraint.constrained_resources(before), *move_constraint.constrained_resources(root)}
     kept = {hold.resource: hold.node for hold in holds.read(root, *STAYS)}
     for result in node_status.operation_results(root):

@@ -11,7 +11,7 @@ from kvmha.actions.sandbox.copy_watch import CLUSTER_INTERVAL_S, ProofInterrupte
 from kvmha.cluster.state import cluster_source
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.guests.guest import PROOF_UUID, GuestIdentity
-from kvmha.store.files import MEMORY_CLAIMS
+from kvmha.store.files import RESERVED_MEMORY
 from kvmha.tools.qemu import qemu_process
 from tests.fakes import FakeHost
 
@@ -50,7 +50,7 @@ def test_a_guest_that_starts_is_seen_while_the_cluster_does_not_answer(monkeypat
         )
         host.clock += CLUSTER_INTERVAL_S
         assert is_asked.wait(LIMIT_S)
-        host.files[f"{MEMORY_CLAIMS.path}/web2"] = b"pid=1\n"
+        host.files[f"{RESERVED_MEMORY.path}/web2"] = b"pid=1\n"
         with pytest.raises(ProofInterruptedError, match="a guest of the cluster starts on this node"):
             wait_for_reason(watch)
         answers.set()

@@ -11,7 +11,7 @@ import pytest
 from kvmha.cli.drill import run
 from kvmha.cli.main import main
 from kvmha.cluster.downtime import drill_store
-from kvmha.cluster.downtime.drill_records import DrillOrder
+from kvmha.cluster.downtime.drill_records import DrillSpec
 from kvmha.errors import UserError
 from kvmha.features.drill import faults, preparation
 from kvmha.host import SIGTERM
@@ -20,7 +20,7 @@ from tests import replies
 from tests.fakes import FakeHost
 
 RUNNER = 4711
-CUT = DrillOrder(drill="link-cut", node="n2", link="1", hold_s=20.0)
+CUT = DrillSpec(drill="link-cut", node="n2", link="1", hold_s=20.0)
 AT_NODE = replies.argv("n2", "drill-revert")
 DRILL = ("/usr/bin/python3", "/usr/bin/kvmha", "drill", "run", "link-cut", "--node", "n2")
 PROVE = ("/usr/bin/python3", "/usr/bin/kvmha", "fence", "prove", "--node", "n2", "--power-cycle")

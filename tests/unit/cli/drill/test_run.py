@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.cluster.downtime import drill_store
-from kvmha.cluster.downtime.drill_records import DrillOrder, Prediction
+from kvmha.cluster.downtime.drill_records import DrillSpec, Prediction
 from kvmha.errors import UserError
 from kvmha.features.drill import catalogue, gated_run, preparation
 from kvmha.features.drill.cluster_watch import ClusterNames
@@ -65,7 +65,7 @@ def asked(*, is_open):
     )  # fmt: skip
     gate = Gate(name="nodes", is_open=is_open, said="n3 cannot run anything now", remedy="bring it back first")
     return Prepared(
-        drill=drill, order=DrillOrder(drill=drill.name, node="n2"), snapshot=None, inputs=inputs, gates=(gate,)
+        drill=drill, order=DrillSpec(drill=drill.name, node="n2"), snapshot=None, inputs=inputs, gates=(gate,)
     )
 
 

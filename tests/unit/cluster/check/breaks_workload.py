@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.policy.disks.disk_places import OWN, SHARED
-from kvmha.policy.guests.guest_claims import ADDRESS, ON_NODE, READS, SHARES, WRITES, Claim
+from kvmha.policy.guests.guest_uses import ADDRESS, ON_NODE, READS, SHARES, WRITES, Use
 from kvmha.policy.hosts.node_facts import REFUSED, STORAGE_SERVER, GuestDefinition, SecretFile, Server, SystemdUnit
 from kvmha.policy.hosts.processors import Cpu
 from kvmha.policy.networks.cut_networks import CutNetworks
@@ -109,7 +109,7 @@ def claims(*uses):
     """Have web1 and web2 use one thing in these ways, as n2 sees it."""
     return fields(
         definitions=tuple(
-            GuestDefinition(path=f"/etc/kvmha/guests/web{number}.xml", claims=(Claim(use=use, label="x", keys=("x",)),))
+            GuestDefinition(path=f"/etc/kvmha/guests/web{number}.xml", claims=(Use(use=use, label="x", keys=("x",)),))
             for number, use in enumerate(uses, 1)
         )
     )

@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.cluster.downtime import drill_store, outage_history
-from kvmha.cluster.downtime.drill_records import PASSED, Breach, DrillOrder, Fate, Outcome, Prediction, Recovery
+from kvmha.cluster.downtime.drill_records import PASSED, Breach, DrillSpec, Fate, Outcome, Prediction, Recovery
 from kvmha.errors import UserError
 from kvmha.features.drill import orphaned, revert
 from kvmha.host import SIGTERM
@@ -17,8 +17,8 @@ from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
 from tests import replies
 from tests.fakes import FakeHost
 
-CUT = DrillOrder(drill="link-cut", node="n2", link="1", hold_s=20.0)
-DRAIN = DrillOrder(drill="drain", node="n2")
+CUT = DrillSpec(drill="link-cut", node="n2", link="1", hold_s=20.0)
+DRAIN = DrillSpec(drill="drain", node="n2")
 AT_NODE = replies.argv("n2", "drill-revert")
 STANDBY = """<crm_mon><summary><current_dc present="true" with_quorum="true"/></summary><nodes>
 <node name="n2" online="true" unclean="false" standby="%s"/></nodes><resources/></crm_mon>"""
@@ -26,7 +26,7 @@ STANDBY = """<crm_mon><summary><current_dc present="true" with_quorum="true"/></
 
 def outcome(name="20261123T100000-power-cut", **changes):
     values = {
-        "id": name, "order": DrillOrder(drill="power-cut", node="n2"), "cluster": "demo", "version": "0",
+        "id": name, "order": DrillSpec(drill="power-cut", node="n2"), "cluster": "demo", "version": "0",
         "begun_at": 1e9, "struck_at": 1e9 + 3, "result": PASSED, "message": "",
         "expected": Prediction(
             messages=("so",), fates=(Fate(name="web1", how="starts", nodes=("n1",), back_s=7.0),), times={"lost": 2.9}
@@ -192,7 +192,7 @@ def test_a_history_of_a_drill_that_does_not_exist_is_refused_but_for_one_that_di
     assert "no such drill: flood (drills: power-cut" in capsys.readouterr().err
     assert main(["drill", "history", "--drill", "reset"], host) == 0
     assert "0 drills" in capsys.readouterr().out
-    drill_store.record_outcome(host, outcome("1", order=DrillOrder(drill="of-an-earlier-version", node="n2")))
+    drill_store.record_outcome(host, outcome("1", order=DrillSpec(drill="of-an-earlier-version", node="n2")))
     assert main(["drill", "history", "--drill", "of-an-earlier-version"], host) == 0
     assert "1 drills, 1 passed" in capsys.readouterr().out
 
@@ -202,6 +202,6 @@ def test_a_recovery_is_measured_of_what_was_started_again_and_of_nobody_else(hos
     stayed = Recovery(name="web2", node="n3", answers=19.0, gap_s=3.4)
     drill_store.record_outcome(host, outcome("1", recoveries=(away, stayed)))
     drill_store.record_outcome(
-        host, outcome("2", order=DrillOrder(drill="migrate", node="n2", guest="web1"), recoveries=(away,))
+        host, outcome("2", order=DrillSpec(drill="migrate", node="n2", guest="web1"), recoveries=(away,))
     )
     assert [(each.guest, each.seconds) for each in outage_history.read_drill_outages(host).measured] == [("web1", 14.1)]

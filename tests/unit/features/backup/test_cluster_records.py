@@ -11,7 +11,7 @@ from kvmha.cluster.description import stored_description
 from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.features.backup import backup_job, maintenance, schedule
-from kvmha.features.backup.schedule import BackupOutcome, InterruptedBackup, RunOrder
+from kvmha.features.backup.schedule import BackupOutcome, InterruptedBackup, RunRequest
 from kvmha.host import CommandError
 from kvmha.policy.backups.backup_records import ANSWERS, BackupRecord, ProofRecord
 from kvmha.policy.backups.backup_upkeep import PRUNE_S
@@ -109,7 +109,7 @@ def test_the_records_of_removed_guests_go():
 def test_a_cluster_without_the_section_has_no_backups():
     host = Cluster(DESCRIPTION.partition("backup:")[0])
     assert cluster_records.read(host) is None
-    assert list(schedule.make_due_backups(host, RunOrder(make=lambda *_: DONE))) == []
+    assert list(schedule.make_due_backups(host, RunRequest(make=lambda *_: DONE))) == []
     assert {argv[0] for argv in host.ran} == {"cibadmin"}, "and costs no more than that"
     with pytest.raises(UserError, match="no backups are set up"):
         cluster_records.read_known(host)
@@ -121,12 +121,12 @@ def test_a_backup_is_marked_while_it_is_made_and_kept(made_repositories):
     def make(_host, settings, guest):
         assert (settings.repository, guest, host.marks) == ("/srv/backup", "db1", {MARK: "5000"})
         with pytest.raises(UserError, match="this node has other backup work"):
-            schedule.make_backup(host, "db1", RunOrder(make=make))
+            schedule.make_backup(host, "db1", RunRequest(make=make))
         return DONE
 
-    assert schedule.make_backup(host, "db1", RunOrder(make=make)) == BackupOutcome(guest="db1", record=DONE)
+    assert schedule.make_backup(host, "db1", RunRequest(make=make)) == BackupOutcome(guest="db1", record=DONE)
     assert (host.marks, host.is_locked, records(host)) == ({}, False, {"db1": DONE})
-    schedule.make_backup(host, "db1", RunOrder(make=lambda *_args: DONE))
+    schedule.make_backup(host, "db1", RunRequest(make=lambda *_args: DONE))
     assert made_repositories == ["/srv/backup"], "once: later its storage is not mounted, and another disk would fill"
 
 
@@ -144,7 +144,7 @@ def test_a_failure_is_kept_beside_the_last_backup(error, kept):
     def make(*_args):
         raise error
 
-    outcome = schedule.make_backup(host, "db1", RunOrder(make=make))
+    outcome = schedule.make_backup(host, "db1", RunRequest(make=make))
     assert (outcome.failure, outcome.is_interrupted) == (str(error), not kept)
     assert records(host)["db1"].failure == kept
     assert records(host)["db1"].at == DONE.at
@@ -175,13 +175,13 @@ def test_the_backup_of_a_process_that_died_is_ended_also_if_nothing_is_due(monke
 
     monkeypatch.setattr(backup_job, "end_dead_jobs", end)
     host.is_locked = True
-    assert list(schedule.make_due_backups(host, RunOrder(make=lambda *_: DONE))) == []
+    assert list(schedule.make_due_backups(host, RunRequest(make=lambda *_: DONE))) == []
     assert host.marks == {MARK: "1"}, "a backup is being made"
     host.is_locked = False
-    assert list(schedule.make_due_backups(host, RunOrder(make=lambda *_: DONE))) == []
+    assert list(schedule.make_due_backups(host, RunRequest(make=lambda *_: DONE))) == []
     assert host.marks == {MARK: "1"}, "the next run tries again"
     answers.append(True)
-    assert list(schedule.make_due_backups(host, RunOrder(make=lambda *_: DONE))) == []
+    assert list(schedule.make_due_backups(host, RunRequest(make=lambda *_: DONE))) == []
     assert (host.marks, ended) == ({}, [MARK])
 
 
@@ -196,7 +196,7 @@ def test_the_mark_of_a_backup_stays_until_its_job_has_ended(monkeypatch, does_li
         jobs.clear()
 
     monkeypatch.setattr(backup_job, "end_dead_jobs", end)
-    assert schedule.make_backup(host, "db1", RunOrder(make=lambda *_: DONE)).record == DONE
+    assert schedule.make_backup(host, "db1", RunRequest(make=lambda *_: DONE)).record == DONE
     assert (jobs, list(host.marks)) == (([], []) if does_libvirt_answer else (["db1"], [MARK]))
 
 

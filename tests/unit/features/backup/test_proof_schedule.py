@@ -92,7 +92,7 @@ def test_after_an_error_nobody_tries_again_at_once(monkeypatch, cluster):
 
 
 def test_one_node_at_a_time_starts_a_guest_from_its_backup(monkeypatch, cluster):
-    assert cluster_records.claim_task(cluster, cluster_records.PROVING, cluster_records.PROOF_LIMIT_S)
+    assert cluster_records.take_task(cluster, cluster_records.PROVING, cluster_records.PROOF_LIMIT_S)
     passed = ProofRecord(at=5000.0, id="ab12", state=BOOTED)
     assert prove(monkeypatch, cluster, passed) == (None, [])
     cluster_records.record_maintenance(cluster, copied_at=1.0)

@@ -7,7 +7,7 @@ import pytest
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.cluster.state import cluster_source
 from kvmha.features.backup import schedule
-from kvmha.features.backup.schedule import RunOrder
+from kvmha.features.backup.schedule import RunRequest
 from kvmha.policy.backups.backup_records import BackupRecord
 from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Node, Resource
 from kvmha.policy.cluster.holds import MOVE, Hold
@@ -39,9 +39,9 @@ def make(host, _settings, _guest):
 
 
 def test_each_due_backup_is_made_once(cluster):
-    assert [outcome.guest for outcome in schedule.make_due_backups(cluster, RunOrder(make=make))] == ["db1"]
+    assert [outcome.guest for outcome in schedule.make_due_backups(cluster, RunRequest(make=make))] == ["db1"]
     cluster.gathered = 0
-    assert list(schedule.make_due_backups(cluster, RunOrder(make=make))) == []
+    assert list(schedule.make_due_backups(cluster, RunRequest(make=make))) == []
     assert cluster.gathered == 0, "the records alone tell that nothing is due"
 
 
@@ -49,10 +49,10 @@ def test_a_backup_that_the_cluster_ends_is_not_begun_again_at_once(cluster):
     def interrupted(*_args):
         raise schedule.InterruptedBackup("db1 migrates")
 
-    assert [outcome.is_interrupted for outcome in schedule.make_due_backups(cluster, RunOrder(make=interrupted))] == [
+    assert [outcome.is_interrupted for outcome in schedule.make_due_backups(cluster, RunRequest(make=interrupted))] == [
         True
     ]
-    assert [outcome.failure for outcome in schedule.make_due_backups(cluster, RunOrder(make=make))] == [""], (
+    assert [outcome.failure for outcome in schedule.make_due_backups(cluster, RunRequest(make=make))] == [""], (
         "but by the next run"
     )
 
@@ -60,7 +60,7 @@ def test_a_backup_that_the_cluster_ends_is_not_begun_again_at_once(cluster):
 def test_no_backup_begins_while_a_guest_is_moved_or_another_backup_is_made(cluster):
     moved = Hold(kind=MOVE, resource="web1", node="n2")
     cluster.snapshot = cluster.snapshot.replace(own_constraints=(moved,))
-    assert list(schedule.make_due_backups(cluster, RunOrder(make=make))) == []
+    assert list(schedule.make_due_backups(cluster, RunRequest(make=make))) == []
     cluster.snapshot = cluster.snapshot.replace(own_constraints=())
     cluster.is_locked = True
-    assert list(schedule.make_due_backups(cluster, RunOrder(make=make))) == []
+    assert list(schedule.make_due_backups(cluster, RunRequest(make=make))) == []

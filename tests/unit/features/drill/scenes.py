@@ -17,7 +17,7 @@ from kvmha.cluster.downtime.drill_records import (
     OTHERS,
     PARTED,
     RESTARTED,
-    DrillOrder,
+    DrillSpec,
     Prediction,
 )
 from kvmha.features.drill import catalogue, effect, inject, level_check, revert, runner
@@ -191,10 +191,10 @@ def scripted_nodes(monkeypatch):
         monkeypatch.setattr(module, "fence_trials", fencing)
 
 
-def make_order(name, **changes):
+def make_spec(name, **changes):
     drill = catalogue.find_drill(name)
     nodes = {EVERY: ("n3", "n2", "n1"), OTHERS: ("n2",), ELSEWHERE: ("n3",)}.get(drill.made_on, ())
-    return DrillOrder(
+    return DrillSpec(
         drill=name, node="n2", guest="web1", link="1" if drill.has_link else "", hold_s=10.0, limit_s=60.0, nodes=nodes,
         guests=("web1",),
     ).replace(**changes)  # fmt: skip
@@ -205,4 +205,4 @@ def make_runner(host, name="link-cut", **changes):
         nodes=("n1", "n2", "n3"), cluster="demo", known=ClusterNames(guests={UUID: "web1"}, names={}, addresses={}),
         uuids={"web1": UUID}, targets=(), expected=Prediction(), gates=(), elsewhere="n3",
     )  # fmt: skip
-    return runner.DrillRunner(host, NodeAccess(host, "n1"), make_order(name, **changes), inputs, lambda _text: None)
+    return runner.DrillRunner(host, NodeAccess(host, "n1"), make_spec(name, **changes), inputs, lambda _text: None)

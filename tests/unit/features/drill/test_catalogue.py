@@ -27,7 +27,7 @@ from kvmha.cluster.downtime.drill_records import (
 )
 from kvmha.cluster.whatif import events
 from kvmha.errors import UserError
-from kvmha.features.drill import catalogue, drill_order, faults
+from kvmha.features.drill import catalogue, drill_spec, faults
 from kvmha.features.drill.faults.daemons import AGENT_ACTIONS
 
 DRILLS = {drill.name: drill for drill in catalogue.DRILLS}
@@ -59,7 +59,7 @@ def test_each_says_all_that_has_to_be_known_before(name):
     assert drill.undone
     assert drill.family in catalogue.FAMILIES
     assert drill.aim in (NODE, GUEST, CLUSTER)
-    assert drill.leads_to in drill_order.OUTCOME_TEXTS
+    assert drill.leads_to in drill_spec.OUTCOME_TEXTS
     assert drill.made_by in (AT_NODE, POWER, COMMANDS)
     assert drill.made_on in (TARGET, EVERY, OTHERS, ELSEWHERE)
     assert bool(drill.power) == (drill.made_by == POWER)

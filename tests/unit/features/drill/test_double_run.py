@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.features.drill import double_run
-from kvmha.features.drill.cluster_watch import SecondCopies
+from kvmha.features.drill.cluster_watch import SecondDomains
 from kvmha.features.drill.node_observer import NodeObserver
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.tools.corosync import corosync_conf
@@ -143,7 +143,7 @@ def test_a_domain_with_the_name_or_a_disk_of_a_guest_is_a_second_copy(name, path
         "n1": observe("n1", "erp", UUID, "/srv/erp.raw", "/var/swap.raw"),
         "n2": observe("n2", name, UUID[:-1] + "f", path),
     }
-    copies = SecondCopies()
+    copies = SecondDomains()
     assert [
         each.thing for at in range(4) for node in nodes for each in copies.take(node, nodes[node], at, at)
     ] == things

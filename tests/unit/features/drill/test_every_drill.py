@@ -13,7 +13,7 @@ import pytest
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import AT_NODE, BROKEN, ENDURED, FENCED, KEPT, LATE, LEFT, PASSED
 from kvmha.errors import UserError
-from kvmha.features.drill import catalogue, drill_order, faults, orphaned, revert
+from kvmha.features.drill import catalogue, drill_spec, faults, orphaned, revert
 from kvmha.features.drill.faults import node_fault, storage
 from kvmha.features.drill.faults.plan import WORK_UNIT
 from kvmha.nodes.access import NodeAccess
@@ -22,7 +22,7 @@ from tests import replies
 from tests.fakes import FakeHost
 from tests.places import FAULT_STATES
 from tests.unit.features.drill.faults.test_node_fault import Node, changes, struck
-from tests.unit.features.drill.scenes import EXPECTED, Scene, ScriptedHost, make_order, make_runner, scripted_nodes  # noqa: F401
+from tests.unit.features.drill.scenes import EXPECTED, Scene, ScriptedHost, make_runner, make_spec, scripted_nodes  # noqa: F401
 
 DRILLS = {drill.name: drill for drill in catalogue.DRILLS}
 
@@ -35,7 +35,7 @@ def expecting(name):
 def test_it_passes_on_what_it_should_lead_to(name):
     host = expecting(name)
     drill = DRILLS[name]
-    targets = list(make_order(name).targets)
+    targets = list(make_spec(name).targets)
     outcome = make_runner(host, name).run()
     assert (outcome.result, outcome.breaches) == (PASSED, ()), (outcome.message, outcome.log)
     assert host.states == [drill_store.STRIKING, drill_store.STRUCK, drill_store.UNDONE]
@@ -90,7 +90,7 @@ def test_from_its_first_request_to_its_last_its_record_has_the_next_command_reve
         later = ScriptedHost()
         later.files = files
         assert len(orphaned.revert_orphaned(NodeAccess(later, "n1"))) == 1
-        assert sorted(later.list_asked("drill-revert")) == sorted(make_order(name).targets)
+        assert sorted(later.list_asked("drill-revert")) == sorted(make_spec(name).targets)
         assert not drill_store.find_unfinished(later)
 
 
@@ -128,7 +128,7 @@ def test_whenever_a_node_s_own_half_dies_its_timer_has_the_commands_that_revert_
 
 def test_a_node_s_fence_devices_are_reached_again_before_it_may_have_to_be_switched_on():
     host = ScriptedHost({0: Scene(is_online=False, power="off")})
-    revert.revert_fault(NodeAccess(host, "n1"), make_order(catalogue.SELF_FENCING))
+    revert.revert_fault(NodeAccess(host, "n1"), make_spec(catalogue.SELF_FENCING))
     assert host.requests == [("drill-revert", "n3"), ("drill-revert", "n1"), ("on", "n2")]
 
 
@@ -136,7 +136,7 @@ def test_a_node_that_fails_to_revert_keeps_nobody_else_from_it():
     host = ScriptedHost()
     host.refusals["drill-revert", "n3"] = replies.refusal("nft: Device or resource busy")
     with pytest.raises(UserError, match="n3: cannot request the revert of partition"):
-        revert.revert_fault(NodeAccess(host, "n1"), make_order(catalogue.PARTITION))
+        revert.revert_fault(NodeAccess(host, "n1"), make_spec(catalogue.PARTITION))
     assert list(dict.fromkeys(host.list_asked("drill-revert"))) == ["n3", "n1", "n2"]
 
 
@@ -153,7 +153,7 @@ def test_a_cluster_that_is_too_small_to_be_parted_is_told_so(members, message):
     )
     args = argparse.Namespace(node=None, guest=None, hold=None, path="", size="")
     with pytest.raises(UserError, match=message):
-        drill_order.make_order(args, DRILLS["partition"], snapshot, FakeHost(), "n1")
+        drill_spec.make_spec(args, DRILLS["partition"], snapshot, FakeHost(), "n1")
 
 
 def test_what_a_reboot_does_not_revert_is_reverted_after_it_and_whoever_gave_the_node_up_takes_it_back():
@@ -162,6 +162,6 @@ def test_what_a_reboot_does_not_revert_is_reverted_after_it_and_whoever_gave_the
     node.files = {path: text for path, text in node.files.items() if not path.startswith(RUN)}
     assert faults.revert_fault(node) == (catalogue.SPLIT_BRAIN,)
     host = ScriptedHost({0: Scene(is_online=False), 50: Scene()})
-    revert.revert_fault(NodeAccess(host, "n1"), make_order(catalogue.SPLIT_BRAIN))
+    revert.revert_fault(NodeAccess(host, "n1"), make_spec(catalogue.SPLIT_BRAIN))
     assert host.requests[2:] == [("drill-revert", "n2"), ("sh", "n3"), ("sh", "n2"), ("sh", "n1")]
     assert host.ran[-1] == ("sh", "-c", storage.ADJUST)

@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.cluster.downtime import drill_store
-from kvmha.cluster.downtime.drill_records import ERROR, DrillOrder
+from kvmha.cluster.downtime.drill_records import ERROR, DrillSpec
 from kvmha.errors import UserError
 from kvmha.features.drill import orphaned, revert
 from kvmha.host import system_log
@@ -17,8 +17,8 @@ from tests import replies
 from tests.fakes import FakeHost
 from tests.unit.cluster.downtime.test_drill_store import STANDBY, outcome
 
-DRAIN = DrillOrder(drill="drain", node="n2")
-CUT = DrillOrder(drill="link-cut", node="n2", link="1", hold_s=20.0)
+DRAIN = DrillSpec(drill="drain", node="n2")
+CUT = DrillSpec(drill="link-cut", node="n2", link="1", hold_s=20.0)
 USE = crm_attribute.standby_argv("n2", is_on=False)
 AT_NODE = replies.argv("n2", "drill-revert")
 
@@ -148,7 +148,7 @@ def test_a_node_that_its_fencing_leaves_off_is_switched_on(host, monkeypatch, st
     monkeypatch.setattr(revert, "fence_trials", Power(state))
     host.commands[AT_NODE] = (255, "", "ssh: connect to host n2 port 22: No route to host")
     host.commands[crm_mon.ARGV] = (STANDBY % "false").replace('online="true"', 'online="false"')
-    assert revert.revert_fault(NodeAccess(host, "n1"), DrillOrder(drill="links-cut", node="n2", hold_s=20.0)) == undone
+    assert revert.revert_fault(NodeAccess(host, "n1"), DrillSpec(drill="links-cut", node="n2", hold_s=20.0)) == undone
 
 
 def test_a_drill_that_is_old_and_not_undone_keeps_the_next_one_from_beginning(host, capsys):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.cluster.downtime.drill_records import DrillOrder
+from kvmha.cluster.downtime.drill_records import DrillSpec
 from kvmha.features.drill import revert
 from kvmha.nodes.access import NodeAccess
 from kvmha.tools.pacemaker.cib import move_constraint
@@ -14,10 +14,10 @@ from tests.unit.tools.pacemaker.test_orphaned_moves import ScriptedNode, with_mo
 @pytest.mark.parametrize(
     ("order", "left"),
     [
-        (DrillOrder(drill="migrate", node="n1", guest="web1"), ()),
-        (DrillOrder(drill="migrate-all", node="demo", guests=("web1", "web2")), ()),
-        (DrillOrder(drill="drain", node="n1", guests=("web1",)), ()),
-        (DrillOrder(drill="migrate", node="n1", guest="web2"), ("web1",)),
+        (DrillSpec(drill="migrate", node="n1", guest="web1"), ()),
+        (DrillSpec(drill="migrate-all", node="demo", guests=("web1", "web2")), ()),
+        (DrillSpec(drill="drain", node="n1", guests=("web1",)), ()),
+        (DrillSpec(drill="migrate", node="n1", guest="web2"), ("web1",)),
     ],
 )
 def test_only_the_constraints_of_the_drill_s_guests_are_removed(monkeypatch, order, left):

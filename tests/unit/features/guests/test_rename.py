@@ -57,7 +57,7 @@ def test_a_renamed_guest_is_as_if_it_had_been_described_so_although_others_have_
 def demo(guest_cluster, monkeypatch):
     """web1 is stopped, and has a disk of a pool, and no backup."""
     copies = SimpleNamespace(find_objections=lambda _old, _new: [])
-    monkeypatch.setattr(renamed_guest, "StoredCopies", lambda _host: copies)
+    monkeypatch.setattr(renamed_guest, "BackupArchive", lambda _host: copies)
     put(guest_cluster, "add", "/root/web1.xml", "prefers=n2", "--stopped")
     pool_disks.write(guest_cluster.root, DISK)
     return guest_cluster

@@ -10,9 +10,9 @@ import pytest
 
 from kvmha.features.site import disk_writes
 from kvmha.host import Host
-from kvmha.policy.backups import disk_marks
-from kvmha.policy.backups.disk_marks import CYCLE_S, DOUBT, SAME, UNSEEN, WRITTEN, judge_mark
+from kvmha.policy.backups import disk_stamps
 from kvmha.policy.backups.disk_pieces import count_pieces
+from kvmha.policy.backups.disk_stamps import CYCLE_S, DOUBT, SAME, UNSEEN, WRITTEN, judge_stamp
 from kvmha.policy.values.units import DAY_S
 from kvmha.storage.layers import plain_disk
 from kvmha.tools.domain.disks import Disk, Image
@@ -37,11 +37,11 @@ def test_a_file(tmp_path, change, verdict):
     os.utime(path, (1, 1))
     disk = plain_disk(host, str(path))
     disk = disk.replace(image=disk.image.replace(image_format="raw"))
-    before = disk_writes.read_mark(host, disk)
+    before = disk_writes.read_stamp(host, disk)
     # The kernel's clock for files ticks each few milliseconds.
     host.sleep(0.02)
     change(path)
-    assert judge_mark(before, disk_writes.read_mark(host, disk)) == verdict
+    assert judge_stamp(before, disk_writes.read_stamp(host, disk)) == verdict
 
 
 @pytest.mark.parametrize("is_drbd", [False, True])
@@ -55,10 +55,10 @@ def test_a_device_shows_writes_and_never_proves_that_there_were_none(mocker, is_
         volume = SimpleNamespace(resource="r0", counters={"written": writes, "read": reads})
         mocker.patch.object(disk_writes.statistics, "query", return_value=([volume], []))
         host = SimpleNamespace(device_number=lambda _path: (8, 0), read=lambda path: files[os.path.basename(path)])
-        return disk_writes.read_mark(host, DEVICE)
+        return disk_writes.read_stamp(host, DEVICE)
 
     later = (mark(reads=9), mark(writes=16), mark(boot="b"), mark(sequence="8"))
-    assert [judge_mark(mark(), each) for each in later] == [UNSEEN, WRITTEN, DOUBT, DOUBT]
+    assert [judge_stamp(mark(), each) for each in later] == [UNSEEN, WRITTEN, DOUBT, DOUBT]
 
 
 def test_another_node_tells_the_mark_that_it_would_read_itself_while_drbd_is_connected(mocker):
@@ -79,16 +79,16 @@ def test_another_node_tells_the_mark_that_it_would_read_itself_while_drbd_is_con
             run=lambda *words, timeout: SimpleNamespace(out={**files, **answers}[os.path.basename(words[1])]),
         )
 
-    before = disk_writes.read_mark(node(files, 8), DEVICE)
+    before = disk_writes.read_stamp(node(files, 8), DEVICE)
     here = node({"boot_id": "b\n", "diskseq": "3\n"}, 0)
     peers = (node(files, 8), node(files, 12), node({**files, "boot_id": "c\n"}, 8), node(files, 8, "DUnknown"))
-    verdicts = [judge_mark(before, disk_writes.read_peer_mark(here, peer, DEVICE)) for peer in peers]
+    verdicts = [judge_stamp(before, disk_writes.read_peer_stamp(here, peer, DEVICE)) for peer in peers]
     assert verdicts == [UNSEEN, WRITTEN, DOUBT, DOUBT]
 
 
 @pytest.mark.parametrize(("stored", "samples"), [((), {0}), ((5,), {0, 5}), (range(100, 200), {0, 124, 149, 174, 199})])
 def test_samples_are_the_first_piece_and_some_with_data(stored, samples):
-    assert disk_marks.choose_samples(stored) == samples
+    assert disk_stamps.choose_samples(stored) == samples
 
 
 @pytest.mark.parametrize("size", [16 << 20, 4 << 30])
@@ -100,8 +100,8 @@ def test_the_age_is_true_of_every_piece_whatever_days_are_left_out(size):
     for _ in range(120):
         last_at = now
         now = now + DAY_S * chance.choice((1, 1, 1, 1, 1.01, 1.5, 9, 40))
-        pieces = disk_marks.choose_pieces(size, last_at, now)
+        pieces = disk_stamps.choose_pieces(size, last_at, now)
         assert 0 < len(pieces) <= len(seen) * (now - last_at) / CYCLE_S + 5
         seen.update(dict.fromkeys(pieces, now))
-        compared_at = disk_marks.advance_compared(compared_at, last_at, now)
+        compared_at = disk_stamps.advance_compared(compared_at, last_at, now)
         assert now - CYCLE_S <= compared_at <= min(seen.values())

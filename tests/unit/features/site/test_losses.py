@@ -14,7 +14,7 @@ from kvmha.features.site import home_cluster, home_disks, pull, pull_round, watc
 from kvmha.host import CommandTimeout, Host
 from kvmha.policy.sites import site_messages as messages
 from kvmha.policy.sites.site_messages import HomeGuest, Reply
-from kvmha.policy.sites.site_switch import Absence, DiskMark, Watch
+from kvmha.policy.sites.site_switch import Absence, DiskStamp, Watch
 from kvmha.tools.pacemaker.cib import kept_stopped
 from kvmha.tools.restic import Restic
 from tests.fakes import FakeHost
@@ -57,11 +57,11 @@ def test_a_disk_of_the_standby_does_not_overwrite_one_that_no_backup_has(home):
 
 
 def test_a_device_that_another_node_judges_does_not_hide_a_file_that_was_written_to(home, mocker):
-    before = {"vda": DiskMark(place="a", counter="n2"), "vdc": DiskMark(place="c", identity="1", writes="1")}
-    now = {"vda": DiskMark(place="a", counter="n1"), "vdc": DiskMark(place="c", identity="2", writes="2")}
+    before = {"vda": DiskStamp(place="a", counter="n2"), "vdc": DiskStamp(place="c", identity="1", writes="1")}
+    now = {"vda": DiskStamp(place="a", counter="n1"), "vdc": DiskStamp(place="c", identity="2", writes="2")}
     home.disks._list_own = lambda _guest: now
     home.choose_writer = lambda _guest: "n2"
-    mocker.patch.object(home_disks, "read_mark", lambda _host, mark: mark)
+    mocker.patch.object(home_disks, "read_stamp", lambda _host, mark: mark)
     assert home.disks.has_changed(GUEST, Absence(marks=before))
     assert not home.disks.has_changed(GUEST, Absence(marks={**before, "vdc": now["vdc"]}))
 

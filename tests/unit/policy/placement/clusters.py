@@ -75,7 +75,7 @@ def exists(there: PlacementCluster, lost: tuple[str, ...]) -> bool:
         for guest, host in zip(homeless, choice):
             bins.put(guest.name, host.name)
             where[guest.name] = host.name
-        touched = {(host.name, what) for guest, host in zip(homeless, choice) for what in bins.claims[guest.name] or {}}
+        touched = {(host.name, what) for guest, host in zip(homeless, choice) for what in bins.usages[guest.name] or {}}
         if any(bins.left[host].get(what, 0) < 0 for host, what in touched):
             continue
         if any(bins.unknown[host.name] for host in choice):

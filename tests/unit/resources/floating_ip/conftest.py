@@ -10,7 +10,7 @@ from kvmha.ocf.env import OcfEnv
 from kvmha.policy.networks.network_links import DAD_FAILED, TENTATIVE, Address, Link
 from kvmha.resources.floating_ip import FloatingIP, announce
 from kvmha.tools.network import rtnetlink
-from kvmha.tools.network.neighbour import AddressClaim
+from kvmha.tools.network.neighbour import AddressOwner
 
 VIP = "10.77.0.100"
 VIP6 = "2001:db8::100"
@@ -158,7 +158,7 @@ class FakePort:
         if owner and address in self.asked and seconds > 0:
             self.asked.discard(address)
             self.network.host.sleep(0.001)
-            return owner if isinstance(owner, AddressClaim) else AddressClaim(who=owner)
+            return owner if isinstance(owner, AddressOwner) else AddressOwner(who=owner)
         self.network.host.sleep(max(seconds, 0.0))
         return None
 

@@ -8,7 +8,7 @@ from kvmha.host import CommandTimeout
 from kvmha.ocf import codes
 from kvmha.policy.networks.network_links import DAD_FAILED, TENTATIVE, Link
 from kvmha.tools.network import service_probe
-from kvmha.tools.network.neighbour import AddressClaim
+from kvmha.tools.network.neighbour import AddressOwner
 from tests.unit.resources.floating_ip.conftest import FakePort
 
 VIP = "10.77.0.100"
@@ -198,16 +198,16 @@ def test_a_late_answer_is_heard_and_the_address_goes_back_to_its_owner(host, net
 
 
 def test_neighbours_are_not_sent_to_a_machine_that_only_asks_for_the_address(host, network, call):
-    host.after(0.06, lambda: network.owners.update({VIP: AddressClaim(who=STRANGER, is_probe=True)}))
+    host.after(0.06, lambda: network.owners.update({VIP: AddressOwner(who=STRANGER, is_probe=True)}))
     assert call("start") == codes.ERR_GENERIC
     assert ("hand back", "br0", VIP) not in network.frames
 
 
 def test_of_two_that_ask_at_one_time_one_goes_on(network, call):
-    network.owners[VIP] = AddressClaim(who="02:00:00:00:00:ab", is_probe=True)
+    network.owners[VIP] = AddressOwner(who="02:00:00:00:00:ab", is_probe=True)
     assert call("start") == 0
     call("stop")
-    network.owners[VIP] = AddressClaim(who="02:00:00:00:00:a9", is_probe=True)
+    network.owners[VIP] = AddressOwner(who="02:00:00:00:00:a9", is_probe=True)
     assert call("start") == codes.ERR_GENERIC
 
 

@@ -23,7 +23,7 @@ def orders(host, libvirt, monkeypatch):
     libvirt.end(libvirt.guests[0])
     host.files["/run/libvirtd.pid"] = b"61"
     given = []
-    monkeypatch.setattr(guest_end, "_order_stop", lambda _agent: given.append("stop") or "")
+    monkeypatch.setattr(guest_end, "_request_stop", lambda _agent: given.append("stop") or "")
     return given
 
 

@@ -8,7 +8,7 @@ from kvmha.policy.networks.network_links import Link, Neighbour
 from kvmha.resources.virtual_domain.migration import guest_observer
 from kvmha.resources.virtual_domain.migration.guest_observer import GuestCard
 from kvmha.tools.network import link_frames, neighbour, rtnetlink
-from kvmha.tools.network.neighbour import AddressClaim
+from kvmha.tools.network.neighbour import AddressOwner
 from tests.fakes import FakeHost
 
 MAC = "52:54:00:00:00:07"
@@ -23,7 +23,7 @@ class Port:
     owner = MAC
 
     def __init__(self, host, name, mac) -> None:
-        self.answers = [AddressClaim(who=self.owner)]
+        self.answers = [AddressOwner(who=self.owner)]
 
     def probe(self, address):
         pass

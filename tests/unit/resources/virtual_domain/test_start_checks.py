@@ -16,7 +16,7 @@ from kvmha.resources.virtual_domain.definition import Definition
 from kvmha.resources.virtual_domain.starting import start_checks
 from kvmha.resources.virtual_domain.starting.peer_check import FRESH_S, query_cluster, query_peers
 from kvmha.store import decision_journal
-from kvmha.store.files import MEMORY_CLAIMS
+from kvmha.store.files import RESERVED_MEMORY
 from kvmha.tools import drbd
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.pacemaker import crm_mon, promotion_constraints
@@ -495,7 +495,7 @@ def test_a_guest_that_does_not_fit_is_refused_with_the_numbers(host):
     free(host, 3120)
     assert refusal(host) == "web1 needs 8304 MiB and n1 has 3120 MiB free"
     assert refusal(host, memory_check="false") is None
-    assert not [path for path in host.files if path.startswith(MEMORY_CLAIMS.path)], "a refused start claims nothing"
+    assert not [path for path in host.files if path.startswith(RESERVED_MEMORY.path)], "a refused start claims nothing"
 
 
 def test_a_guest_that_fits_may_start(host):
@@ -555,7 +555,7 @@ def test_the_memory_of_a_guest_that_only_proves_its_backup_is_free(host):
 def test_two_starts_at_one_time_do_not_count_the_same_memory(host):
     free(host, 10000)
     host.processes[77] = ("/usr/bin/python3", "-IS", "/usr/lib/ocf/resource.d/kvmha/VirtualDomain", "start")
-    host.files[f"{MEMORY_CLAIMS.path}/web2"] = f"pid=77\nname=web2\nuuid={OTHER}\n0={4096 * MIB}\n".encode()
+    host.files[f"{RESERVED_MEMORY.path}/web2"] = f"pid=77\nname=web2\nuuid={OTHER}\n0={4096 * MIB}\n".encode()
     assert "n1 has 5904 MiB free" in refusal(host)
     young(host, "web2", OTHER, touched_mib=4096, age=1, memory_mib=4096, pid=50)
     assert refusal(host) is None, "a guest that has its process is counted by that"
@@ -563,7 +563,7 @@ def test_two_starts_at_one_time_do_not_count_the_same_memory(host):
 
 def test_the_claim_of_a_start_that_is_over_counts_no_more(host):
     free(host, 10000)
-    host.files[f"{MEMORY_CLAIMS.path}/web2"] = f"pid=77\nname=web2\nuuid={OTHER}\n0={4096 * MIB}\n".encode()
+    host.files[f"{RESERVED_MEMORY.path}/web2"] = f"pid=77\nname=web2\nuuid={OTHER}\n0={4096 * MIB}\n".encode()
     assert refusal(host) is None
     host.processes[77] = ("/usr/bin/vi",)
     assert refusal(host) is None

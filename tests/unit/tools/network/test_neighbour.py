@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.tools.network import neighbour
-from kvmha.tools.network.neighbour import AddressClaim
+from kvmha.tools.network.neighbour import AddressOwner
 
 MAC = bytes.fromhex("0200000000aa")
 OTHER = bytes.fromhex("0200000000bb")
@@ -33,14 +33,14 @@ def test_an_ipv4_address_is_announced_as_a_request_and_as_a_reply():
     ("frame", "heard"),
     [
         pytest.param(
-            neighbour.arp_frame(OTHER, 2, VIP, MAC, NOBODY), AddressClaim(who="02:00:00:00:00:bb"), id="reply"
+            neighbour.arp_frame(OTHER, 2, VIP, MAC, NOBODY), AddressOwner(who="02:00:00:00:00:bb"), id="reply"
         ),
         pytest.param(
-            neighbour.arp_frame(OTHER, 1, VIP, bytes(6), VIP), AddressClaim(who="02:00:00:00:00:bb"), id="claim"
+            neighbour.arp_frame(OTHER, 1, VIP, bytes(6), VIP), AddressOwner(who="02:00:00:00:00:bb"), id="claim"
         ),
         pytest.param(
             neighbour.arp_frame(OTHER, 1, NOBODY, bytes(6), VIP),
-            AddressClaim(who="02:00:00:00:00:bb", is_probe=True),
+            AddressOwner(who="02:00:00:00:00:bb", is_probe=True),
             id="probe",
         ),
         pytest.param(neighbour.arp_frame(OTHER, 1, bytes([10, 77, 0, 5]), bytes(6), VIP), None, id="a-client-asks"),
@@ -75,9 +75,9 @@ ADVERT = neighbour.icmp_message(136, 0x20000000, VIP6, 2, OTHER)
 @pytest.mark.parametrize(
     ("message", "sender", "heard"),
     [
-        pytest.param(ADVERT, "2001:db8::100", AddressClaim(who="02:00:00:00:00:bb"), id="advertisement"),
-        pytest.param(ADVERT[:24], "fe80::1%eth0", AddressClaim(who="fe80::1"), id="advertisement-without-option"),
-        pytest.param(neighbour.icmp_message(135, 0, VIP6), "::", AddressClaim(who="", is_probe=True), id="probe"),
+        pytest.param(ADVERT, "2001:db8::100", AddressOwner(who="02:00:00:00:00:bb"), id="advertisement"),
+        pytest.param(ADVERT[:24], "fe80::1%eth0", AddressOwner(who="fe80::1"), id="advertisement-without-option"),
+        pytest.param(neighbour.icmp_message(135, 0, VIP6), "::", AddressOwner(who="", is_probe=True), id="probe"),
         pytest.param(neighbour.icmp_message(135, 0, VIP6, 1, OTHER), "2001:db8::5", None, id="a-client-asks"),
         pytest.param(neighbour.icmp_message(136, 0, VIP6[:15] + b"\1", 2, OTHER), "fe80::1", None, id="of-another"),
         pytest.param(ADVERT[:20], "::", None, id="cut-off"),

@@ -1,7 +1,7 @@
-"""Find an incoming copy of a guest whose source no longer sends its memory.
+"""Find the domain of an incoming migration whose source no longer sends its memory.
 
-libvirt ends a copy when it hears that its source is gone. Over a path that was cut it hears nothing, for the two hours
-of the kernel's own keepalive, and the copy waits for as long (seen with libvirt 9.0).
+libvirt ends that domain when it hears that the source is gone. Over a cut path it hears nothing, for the two
+hours of the kernel's own keepalive, and the domain waits for as long (seen with libvirt 9.0).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ QUIET_S = 150.0
 
 
 def is_abandoned(agent: VirtualDomain, pid: int) -> bool:
-    """Tell whether the process of a copy has a connection for its memory on which nothing has come for long."""
+    """Tell whether the process of a domain has a connection for its memory on which nothing has come for long."""
     try:
         text = agent.host.run(*ss.STREAMS, timeout=min(ss.TIMEOUT, agent.time_left() / 3)).out
     except CommandError:

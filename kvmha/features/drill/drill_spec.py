@@ -1,4 +1,4 @@
-"""Turn a request into the order for a drill, with its prediction, and check that its targets can carry it out."""
+"""Turn a request into the spec of a drill, with its prediction, and check that its targets can carry it out."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from kvmha.cluster.downtime.drill_records import (
     SURVIVED,
     UNDISTURBED,
     Drill,
-    DrillOrder,
+    DrillSpec,
     Fate,
     Prediction,
 )
@@ -62,8 +62,8 @@ OUTCOME_TEXTS = {
 }
 
 
-def make_order(request: DrillRequest, drill: Drill, snapshot: ClusterSnapshot, host: Host, own_name: str) -> DrillOrder:
-    """Return the order. Raises UserError for options that do not fit the drill or the cluster."""
+def make_spec(request: DrillRequest, drill: Drill, snapshot: ClusterSnapshot, host: Host, own_name: str) -> DrillSpec:
+    """Return the spec of a drill. Raises UserError for options that do not fit the drill or the cluster."""
     node, guest = _choose_target(request, drill, snapshot)
     hold = _parse_number("--hold", request.hold, 1, MAX_HOLD_S) if request.hold else drill.hold_s
     for name in ("path", "size"):
@@ -71,7 +71,7 @@ def make_order(request: DrillRequest, drill: Drill, snapshot: ClusterSnapshot, h
             raise UserError(f"--{name}: not an option of {drill.name}")
     if request.path and not request.path.startswith("/"):
         raise UserError(f"--path: not an absolute path: {request.path}")
-    return DrillOrder(
+    return DrillSpec(
         drill=drill.name,
         node=node,
         guest=guest,
@@ -176,17 +176,17 @@ def _parse_number(name: str, text: str, least: float, most: float) -> float:
 # ------------------------------------------------------------------ prediction
 
 
-def events_of(drill: Drill, order: DrillOrder) -> list[str]:
+def events_of(drill: Drill, spec: DrillSpec) -> list[str]:
     """Return the drill as events of kvmha whatif; for each node, if it is for the whole cluster."""
     # Of all nodes that are separated, one is left out: it stands for those that continue.
-    nodes = order.targets if drill.aim == CLUSTER and "{node}" in drill.event else (order.node,)
+    nodes = spec.targets if drill.aim == CLUSTER and "{node}" in drill.event else (spec.node,)
     nodes = nodes[:-1] if drill.leads_to == PARTED else nodes[:1]
-    return [event.format(node=node, guest=order.guest, link=order.link) for node in nodes for event in drill.event]
+    return [event.format(node=node, guest=spec.guest, link=spec.link) for node in nodes for event in drill.event]
 
 
-def predict(host: Host, source: Source, drill: Drill, order: DrillOrder, folder: str) -> Prediction:
+def predict(host: Host, source: Source, drill: Drill, spec: DrillSpec, folder: str) -> Prediction:
     """Return what should happen by kvmha whatif, or why that cannot predict it. Raises CommandError."""
-    events = events_of(drill, order)
+    events = events_of(drill, spec)
     if not events:
         return Prediction(messages=(OUTCOME_TEXTS[drill.leads_to],))
     asking = Simulation(
@@ -223,15 +223,15 @@ def predict(host: Host, source: Source, drill: Drill, order: DrillOrder, folder:
 # ----------------------------------------------------------------- gates
 
 
-def check_targets(access: NodeAccess, drill: Drill, order: DrillOrder, inputs: DrillInputs) -> Gate:
+def check_targets(access: NodeAccess, drill: Drill, spec: DrillSpec, inputs: DrillInputs) -> Gate:
     """Return the gate that every target can inject the fault on itself; nothing is changed."""
     # All nodes are observed.
     refuse_old_nodes(access, inputs.nodes)
     if drill.made_by == COMMANDS or drill.power:
-        return Gate(name=TARGET, is_open=True, said=f"{order.guest or order.node}: nothing to check")
+        return Gate(name=TARGET, is_open=True, said=f"{spec.guest or spec.node}: nothing to check")
     answers = []
-    fault = inject.describe_fault(order, inputs, "plan")
-    for node in order.targets:
+    fault = inject.describe_fault(spec, inputs, "plan")
+    for node in spec.targets:
         try:
             plan = inject.PLAN.call(access, node, inject.NodeFault(node=node, fault=fault), timeout=LOGIN_TIMEOUT_S)
         except CallError as error:

@@ -1,4 +1,4 @@
-"""What guests claim for themselves, and where two of them claim the same: disks, addresses, ports, devices."""
+"""What guests use, and where the uses of two guests conflict: disks, addresses, ports, devices."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ CODES = {
     (ADDRESS, ADDRESS): SAME_ADDRESS,
     (ON_NODE, ON_NODE): SAME_ON_NODE,
 }
-"""By the uses that two claims make of one thing, what is wrong with that."""
+"""The code of the conflict, by the kinds of two uses of one thing."""
 
 REMEDIES = {
     SAME_DISK: "give each guest a separate disk, or mark both disks <shareable/> if the guests are made to share one",
@@ -42,7 +42,7 @@ REMEDIES = {
 }
 
 
-class Claim(Record):
+class Use(Record):
     """One thing that a guest uses."""
 
     use: str
@@ -56,7 +56,7 @@ class Claim(Record):
 
 
 class Conflict(Record):
-    """Two claims that do not go together; the two guests may be the same."""
+    """Two uses that do not go together; the two guests may be the same."""
 
     code: str
     guest: str
@@ -85,21 +85,19 @@ class Conflict(Record):
         return self.replace(guest=self.other, label=self.other_label, other=self.guest, other_label=self.label)
 
 
-def find_conflicts(claims: Mapping[str, Sequence[Claim]]) -> tuple[Conflict, ...]:
-    """Return the conflicts among the claims of guests, by name; each once, in the order of the names."""
-    by_key: dict[str, dict[str, list[tuple[str, Claim]]]] = {}
-    for guest in sorted(claims):
-        for claim in claims[guest]:
-            for key in claim.keys:
-                by_key.setdefault(key, {}).setdefault(claim.use, []).append((guest, claim))
+def find_conflicts(uses: Mapping[str, Sequence[Use]]) -> tuple[Conflict, ...]:
+    """Return the conflicts among the uses of guests, by name; each once, in the order of the names."""
+    by_key: dict[str, dict[str, list[tuple[str, Use]]]] = {}
+    for guest in sorted(uses):
+        for used in uses[guest]:
+            for key in used.keys:
+                by_key.setdefault(key, {}).setdefault(used.use, []).append((guest, used))
     return tuple(dict.fromkeys(conflict for by_use in by_key.values() for conflict in _compare(by_use)))
 
 
-def _compare(by_use: Mapping[str, Sequence[tuple[str, Claim]]]) -> Iterator[Conflict]:
+def _compare(by_use: Mapping[str, Sequence[tuple[str, Use]]]) -> Iterator[Conflict]:
     for (use, other_use), code in CODES.items():
-        for number, (guest, claim) in enumerate(by_use.get(use, ())):
-            for other, other_claim in by_use.get(other_use, ())[: number if use == other_use else None]:
-                if not (0 < claim.end <= other_claim.start or 0 < other_claim.end <= claim.start):
-                    yield Conflict(
-                        code=code, guest=guest, label=claim.label, other=other, other_label=other_claim.label
-                    )
+        for number, (guest, used) in enumerate(by_use.get(use, ())):
+            for other, other_used in by_use.get(other_use, ())[: number if use == other_use else None]:
+                if not (0 < used.end <= other_used.start or 0 < other_used.end <= used.start):
+                    yield Conflict(code=code, guest=guest, label=used.label, other=other, other_label=other_used.label)

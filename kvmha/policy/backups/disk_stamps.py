@@ -9,16 +9,16 @@ from collections.abc import Iterable, Mapping
 from typing import Final, Literal
 
 from kvmha.policy.backups.disk_pieces import GOLDEN, count_pieces
-from kvmha.policy.sites.site_switch import DiskMark
+from kvmha.policy.sites.site_switch import DiskStamp
 from kvmha.policy.values.units import DAY_S
 
-MarkVerdict = Literal["same", "unseen", "doubt", "written"]
+StampVerdict = Literal["same", "unseen", "doubt", "written"]
 
 SAME: Final = "same"
 UNSEEN: Final = "unseen"
 DOUBT: Final = "doubt"
 WRITTEN: Final = "written"
-VERDICTS: tuple[MarkVerdict, ...] = (SAME, UNSEEN, DOUBT, WRITTEN)
+VERDICTS: tuple[StampVerdict, ...] = (SAME, UNSEEN, DOUBT, WRITTEN)
 """A disk is unchanged; shows no write, but cannot prove that; may be another one; has been written to."""
 
 CYCLE_S = 28 * DAY_S
@@ -30,8 +30,8 @@ SAMPLES = 4
 """Pieces of a disk, beside its first, that show whether it was replaced, emptied or formatted."""
 
 
-def judge_mark(old: DiskMark | None, new: DiskMark | None) -> MarkVerdict:
-    """Return what two marks say of the time between them."""
+def judge_stamp(old: DiskStamp | None, new: DiskStamp | None) -> StampVerdict:
+    """Return whether a disk was written between two stamps."""
     if old is None or new is None or not old.place or (old.place, old.counter) != (new.place, new.counter):
         return DOUBT
     if old.writes != new.writes:
@@ -41,9 +41,9 @@ def judge_mark(old: DiskMark | None, new: DiskMark | None) -> MarkVerdict:
     return SAME if old.identity else UNSEEN
 
 
-def judge_marks(old: Mapping[str, DiskMark], new: Mapping[str, DiskMark], targets: Iterable[str]) -> MarkVerdict:
+def judge_stamps(old: Mapping[str, DiskStamp], new: Mapping[str, DiskStamp], targets: Iterable[str]) -> StampVerdict:
     """Return the worst verdict on these disks."""
-    return max((judge_mark(old.get(each), new.get(each)) for each in targets), key=VERDICTS.index, default=SAME)
+    return max((judge_stamp(old.get(each), new.get(each)) for each in targets), key=VERDICTS.index, default=SAME)
 
 
 def is_part_due(last_at: float, now: float) -> bool:
