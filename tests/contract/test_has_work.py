@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
 import time
@@ -133,7 +134,9 @@ def test_the_handler_loads_nothing_heavy(checkout, timer, code):
         return done.returncode, {line.rpartition("|")[2].strip() for line in done.stderr.splitlines()}
 
     result, loaded = run_python(RUN_HANDLER, str(checkout), timer)
-    foreign = {name for name in loaded - run_python("import __future__, errno, gc, select")[1] if name[:5] != "kvmha"}
+    # A Python without pidfd_open gets it from kvmha.host.system_calls.
+    light = "import __future__, errno, gc, select" + ("" if hasattr(os, "pidfd_open") else ", ctypes")
+    foreign = {name for name in loaded - run_python(light)[1] if name[:5] != "kvmha"}
     assert (result, foreign) == (code, set())
 
 
