@@ -10,7 +10,7 @@ from tests.sim.verbs import backups, images
 from tests.sim.verbs import sites as site_verbs
 from tests.sim.verbs.updates import is_updated, outdated
 
-pytestmark = pytest.mark.covers("kvmha/nodes", "kvmha/cli/at_node.py")
+pytestmark = pytest.mark.covers("kvmha/nodes/", "kvmha/cli/")
 
 EITHER_WAY = pytest.mark.parametrize("old", [("n1",), ("n2", "n3")], ids=["old-caller", "new-caller"])
 

@@ -224,7 +224,7 @@ def _report_difference(own: ClusterDescription | None, applied: ClusterDescripti
     """Return a message if this node's description differs from the one that was applied last."""
     if own is None or applied is None or stored_description.is_same(own, applied):
         return ()
-    remedy = advise(f"kvmha cluster diff {CLUSTER_YAML.path}")
+    remedy = advise(("kvmha", "cluster", "diff", CLUSTER_YAML.path))
     return (with_remedy(f"{stored_description.SOURCE}: {CLUSTER_YAML.path} on this node differs", remedy),)
 
 

@@ -23,6 +23,7 @@ HOSTNAME = "/proc/sys/kernel/hostname"
 
 # They name the machine to a person, or are about the machine's name itself: DRBD goes by uname -n.
 MAY_USE_HOST_NAME = {
+    "tools/restic/process.py",
     "features/apply/described_definitions.py",
     "features/apply/new_cluster.py",
     "features/apply/root_shell.py",

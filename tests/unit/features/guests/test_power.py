@@ -57,7 +57,7 @@ def test_nothing_is_left_for_the_end_of_a_maintenance(demo, capsys, verb):
 
 @pytest.mark.parametrize("verb", STARTING_VERBS)
 def test_a_move_is_not_disturbed_until_its_time_is_over(demo, capsys, mocker, verb):
-    mocker.patch("kvmha.features.guests.power.is_quiet", return_value=False)
+    mocker.patch("kvmha.features.guests.power.LiveCluster.is_quiet", return_value=False)
     until = int(demo.wall_clock()) + 100
     move_constraint.add(demo.root, "db1", "n2", until=until, settings=move_constraint.MigrationSettings())
     assert "is being moved by kvmha migrate or drain (wait for the end of that, 2 min" in refuses(

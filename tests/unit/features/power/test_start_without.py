@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-
 import pytest
 
 from kvmha.actions.command_frame.frame import UnfinishedError
@@ -165,23 +163,20 @@ def test_a_node_that_was_drained_alone_does_not_wait(booted):
     assert wait(booted) == (0, "")
 
 
-PROMOTE = ("kvmha", "drbd", "promote", "r0", "--json")
-ACCEPT = (*PROMOTE, "--accept-loss", "--confirm", "r0")
-
-
 @pytest.mark.parametrize("accepts_loss", [False, True])
 @pytest.mark.parametrize(("code", "is_excluded"), [("newer-data", False), ("newer-data", True), ("split-brain", False)])
-def test_no_loss_is_accepted_unasked(host, monkeypatch, code, is_excluded, accepts_loss):
+def test_no_loss_is_accepted_unasked(host, monkeypatch, mocker, code, is_excluded, accepts_loss):
     snapshot = ClusterSnapshot(
         nodes=(Node(name="n1"), Node(name="n2", is_online=False)),
         resources=(Resource(name="device", agent="a", kind=REPLICA, nodes=("n1",)),),
         replicas=(ReplicaScore(disk="r0", resource="device", node="n1", score=None),),
     )
     monkeypatch.setattr(lone_replicas, "gather_live_snapshot", lambda _: snapshot)
-    check = {"promoted": False, "excluded": is_excluded, "may_be_lost": [{"code": code, "sentence": "all of it"}]}
-    host.commands[PROMOTE] = (1, json.dumps(check), "")
-    host.commands[ACCEPT] = ""
+    losses = (DataLoss(code=code, peer="n2", sentence="all of it"),)
+    state = lone_replicas.ReplicaState(is_promoted=False, is_excluded=is_excluded, losses=losses)
+    promote = mocker.patch.object(lone_replicas.PROMOTE, "call", return_value=state)
     quoted = lone_replicas.promote_all(
         NodeAccess(host, "n1"), ["n2"], accepts_loss=accepts_loss, is_dry_run=False, report=print
     )
-    assert (quoted, ACCEPT in host.ran) == (("r0 on n1: all of it",), accepts_loss)
+    is_accepted = any(call.args[2].accepts_loss for call in promote.call_args_list)
+    assert (quoted, is_accepted) == (("r0 on n1: all of it",), accepts_loss)
