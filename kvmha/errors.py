@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.host import running_command
+from kvmha import running_command
 from kvmha.remedy import Advice, Remedy, about, join, parse_subject, problem_of, remedies_of, subject_of, with_remedy
 
 TYPE_CHECKING = False

@@ -16,8 +16,9 @@ import os
 import sys
 
 import kvmha
+from kvmha import running_command
 from kvmha.errors import PREFIX, UserError, describe_error
-from kvmha.host import SIGPIPE, CommandError, CommandMissing, Host, running_command
+from kvmha.host import SIGPIPE, CommandError, CommandMissing, Host
 from kvmha.remedy import with_remedy
 
 TYPE_CHECKING = False

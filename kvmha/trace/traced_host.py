@@ -6,7 +6,7 @@ import functools
 import os
 
 from kvmha.host import OUTPUT_LIMIT, CommandFailed, ending_with_us
-from kvmha.host.running_command import CALLER_TRACES
+from kvmha.running_command import CALLER_TRACES
 from kvmha.tools import ssh
 from kvmha.trace import Trace, describe_exit
 from kvmha.trace.arguments import format_command

@@ -12,7 +12,7 @@ import pytest
 from kvmha.cli.main import VERBS
 
 OF_THE_COMMAND = {"kvmha", "kvmha.cli", "kvmha.cli.main", "kvmha.errors", "kvmha.host", "kvmha.record"}
-OF_THE_COMMAND |= {"kvmha.remedy", "kvmha.host.running_command"}
+OF_THE_COMMAND |= {"kvmha.remedy", "kvmha.running_command"}
 
 HEAVY = {"asyncio", "jinja2", "libvirt", "lxml", "psutil", "rich", "subprocess", "yaml"}
 

@@ -22,7 +22,7 @@ READERS = {
     ),
     "Pacemaker's durations": (r"\"ms\": *1\b|\(ms\|", {"times.py"}),
     "dates as text": (r"\.fromisoformat\(|\.strptime\(", {"crm_mon.py", "crm_mon_report.py", "answers.py", "x509.py"}),
-    "the formats of dates": (r"\.strftime\(", {"host/dates.py"}),
+    "the formats of dates": (r"\.strftime\(", {"dates.py"}),
     "an agent's name in crm_mon": (r"\.replace\(\"::\"", {"crm_mon.py"}),
     "the names of our agents": (r"= \"ocf:kvmha:(VirtualDomain|DRBD|FloatingIP)\"", {"agent_names.py"}),
 }

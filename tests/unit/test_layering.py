@@ -37,7 +37,7 @@ FEATURES = {
 STORE_CORE = ("kvmha.store.decoding", "kvmha.store.row", "kvmha.store.file_row", "kvmha.store.files")
 STORE_CORE += ("kvmha.store.attributes", "kvmha.store.blocks")
 FLOORS = (
-    {"record", "module_finder"},
+    {"record", "module_finder", "running_command"},
     {"remedy"},
     {"errors"},
     {"host"},

@@ -103,7 +103,7 @@ PARTS = {
             "kvmha.host.dates",
             "kvmha.ocf.tracing",
             "kvmha.policy.cluster.secret_names",
-            "kvmha.host.running_command",
+            "kvmha.running_command",
             "kvmha.tools.ssh",
             "kvmha.trace",
             "kvmha.trace.arguments",

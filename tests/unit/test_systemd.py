@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from kvmha.cli import main
+from kvmha.cli import at_node, main
 from kvmha.features.incidents import writer
 from kvmha.store.files import DRILL_UNDER_WAY, POWER_ON_NOTES
 from kvmha.tools.systemd import background, systemctl
@@ -93,6 +93,9 @@ def test_every_unit_calls_a_verb_with_options_that_it_has(checkout):
             assert (checkout / "handlers" / program.rpartition("/")[2]).is_file()
             continue
         assert program == "/usr/bin/kvmha"
+        if words[0] == "at-node":
+            assert words[1] in at_node.CALLS
+            continue
         assert callable(main.make_parser(words).parse_args(words).handler)
 
 

@@ -12,7 +12,7 @@ import pytest
 PROGRAM = """\
 from __future__ import annotations
 
-from kvmha.policy import peer_data
+from kvmha.policy.drbd import peer_data
 from kvmha.policy.drbd.replica import CONNECTED, OUTDATED, PRIMARY, UP_TO_DATE, Peer, Replica, Volume
 from kvmha.record import FieldOf
 

@@ -18,12 +18,13 @@ import contextlib
 import os
 from collections.abc import Callable, Iterable, Iterator
 
+from kvmha import running_command
 from kvmha.actions.admission.author import find_author
 from kvmha.actions.command_frame import progress, tasks, unfinished
 from kvmha.actions.command_frame.claims import Claimant
 from kvmha.actions.command_frame.tasks import TaskResult
 from kvmha.errors import UNCHANGED, UserError, advise_again, says_unchanged, without_unchanged
-from kvmha.host import CommandError, Host, running_command
+from kvmha.host import CommandError, Host
 from kvmha.host.interruption import InterruptibleByDefault
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess

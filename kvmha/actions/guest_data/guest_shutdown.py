@@ -13,6 +13,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator
 
+from kvmha import running_command
 from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.command_frame.frame import Operation, UnfinishedError
 from kvmha.actions.command_frame.progress import Say
@@ -21,7 +22,7 @@ from kvmha.actions.guest_data.running_guest import find_identity
 from kvmha.cluster.facts.records import ADDRESS_AGENTS, GUEST_AGENTS
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.host import CommandError, Host, running_command
+from kvmha.host import CommandError, Host
 from kvmha.host.interruption import Undisturbed
 from kvmha.policy.guests import guest_state
 from kvmha.policy.guests.guest import GuestState

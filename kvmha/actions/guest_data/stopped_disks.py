@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterator, Mapping
 
+from kvmha import running_command
 from kvmha.actions.command_frame import guest_watch, unfinished
 from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.guest_data.disk_identity import identify_stopped
@@ -15,7 +16,7 @@ from kvmha.actions.guest_data.guest_files import read_stopped_guest_files
 from kvmha.actions.guest_data.guest_view import DiskView, GuestView, ViewError, ViewInterruptedError
 from kvmha.actions.pools import held_disks
 from kvmha.cluster.state.live import LiveCluster
-from kvmha.host import CommandError, Host, running_command
+from kvmha.host import CommandError, Host
 from kvmha.remedy import with_remedy
 from kvmha.storage import layers, thin_blocks
 from kvmha.tools.domain import parse_identity

@@ -11,10 +11,10 @@ import os
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX
+from kvmha import DRBD_MAJOR, PROMOTION_SCORE_PREFIX, running_command
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, advise_again
-from kvmha.host import CommandError, Host, ending_with_us, running_command
+from kvmha.host import CommandError, Host, ending_with_us
 from kvmha.host.interruption import Interruptible
 from kvmha.nodes import calls
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess

@@ -9,6 +9,7 @@ import tarfile
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager
 
+from kvmha import running_command
 from kvmha.actions.guest_config.restart_maintenance import SETUP_LOCK
 from kvmha.cluster.description import node_files, render
 from kvmha.cluster.description.fields import ClusterDescription
@@ -28,7 +29,7 @@ from kvmha.features.apply.corosync_nodes import find_nodes
 from kvmha.features.apply.host_survey import BARE, FOREIGN, MEMBER
 from kvmha.features.apply.new_thin_pools import NewPool
 from kvmha.features.apply.root_shell import RootShell
-from kvmha.host import Host, running_command
+from kvmha.host import Host
 from kvmha.nodes import lock
 from kvmha.policy.disks import thin_layout
 from kvmha.record import Record

@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
+from kvmha import running_command
 from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.command_frame.progress import say_nothing
@@ -23,7 +24,7 @@ from kvmha.features.migration.pacemaker_move import PacemakerMove
 from kvmha.features.migration.prediction import measure_dirty_rates, predict_for_guest
 from kvmha.features.migration.preflight import gather_preflight
 from kvmha.features.migration.supervision import Reporter, abort_moves, clean_up, forget_migrations, wait_for_moves
-from kvmha.host import CommandError, Host, running_command
+from kvmha.host import CommandError, Host
 from kvmha.host.interruption import Interruptible, Undisturbed
 from kvmha.policy.cluster.claims import CHANGE, CONTROL, DRAIN
 from kvmha.policy.drbd.replica import INCONSISTENT, Replica

@@ -8,6 +8,7 @@ import shutil
 from collections.abc import Callable, Mapping
 from xml.etree import ElementTree
 
+from kvmha import running_command
 from kvmha.actions.admission import definition, libvirt_access
 from kvmha.actions.backup_store.new_home import AdaptedGuest, adapt_guest
 from kvmha.actions.backup_store.stored_guest import StoredGuest
@@ -19,7 +20,7 @@ from kvmha.errors import UserError, cannot_write
 from kvmha.features.backup import machine_backup
 from kvmha.features.site.standby import Standby
 from kvmha.firmware import paths
-from kvmha.host import CommandError, running_command
+from kvmha.host import CommandError
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.backups.stored_backups import Backup

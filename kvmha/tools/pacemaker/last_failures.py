@@ -14,8 +14,9 @@ import sys
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
+from kvmha import running_command
 from kvmha.errors import UserError
-from kvmha.host import Host, running_command
+from kvmha.host import Host
 from kvmha.policy.hosts.program_version import parse_version
 from kvmha.remedy import about
 from kvmha.tools.pacemaker import crm_mon, crm_simulate, node_clocks

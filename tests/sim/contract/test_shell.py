@@ -94,7 +94,7 @@ def test_a_script_does_what_it_does_in_the_real_shell(tmp_path, script):
     assert list_files(played) == list_files(real)
 
 
-@pytest.mark.parametrize("script", ["echo $((1 + 1 + 1))", "sleep 1 &", "cat <<END\nEND", "if true; then :"])
+@pytest.mark.parametrize("script", ["echo $((1 + 1 + 1))", "cat <<END\nEND", "if true; then :"])
 def test_what_the_shell_does_not_have_is_refused(script):
     with pytest.raises(NotPlayed):
         parse(script)

@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from kvmha.host import CommandTimeout
+from kvmha.host import CommandTimeout, Host
 from kvmha.tools import restic
 from kvmha.tools.restic import RepositoryLockedError, RepositoryMissingError, ResticError
 from tests.fakes import FakeHost
@@ -92,7 +92,7 @@ class RefusedRestic(restic.Restic):
 
 
 def test_what_was_removed_is_looked_for_afterwards():
-    repository = RefusedRestic(None, "rest:http://nas/", "/password")
+    repository = RefusedRestic(Host(), "rest:http://nas/", "/password")
     repository.forget("afb24d40")
     with pytest.raises(restic.NotRemovedError, match=r"snapshot e86c4ca5: not removed .*403 Forbidden") as refused:
         repository.forget("afb24d40", "e86c4ca5")

@@ -15,8 +15,9 @@ from collections.abc import Callable
 
 from lxml import etree
 
+from kvmha import running_command
 from kvmha.errors import UserError
-from kvmha.host import CommandError, CommandFailed, Host, running_command
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.policy.cluster.booleans import is_true
 from kvmha.remedy import about
 from kvmha.store.files import CIB_DRAFTS

@@ -110,6 +110,7 @@ def test_a_file_that_0_4_has_completed_is_no_change():
 
 
 def test_what_a_monitor_imports_to_read_loads_no_lxml(checkout):
-    modules = "boot_once, cluster_definition, moved_disks, saved_state, service_check"
-    code = f"import sys; from kvmha.resources.virtual_domain import {modules}; print('lxml' in sys.modules)"
+    names = "starting.boot_once cluster_definition disks.moved_disks stopping.saved_state monitoring.service_check"
+    modules = ", ".join(f"kvmha.resources.virtual_domain.{name}" for name in names.split())
+    code = f"import sys, {modules}; print('lxml' in sys.modules)"
     assert subprocess.check_output([sys.executable, "-c", code], cwd=checkout, text=True) == "False\n"
