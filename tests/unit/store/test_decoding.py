@@ -109,9 +109,7 @@ def test_a_state_is_a_string(field, value):
 def list_stored_records(checkout):
     """Yield the records that some module hands to from_plain, a call, a row or a parser."""
     for path in (checkout / "kvmha").rglob("*.py"):
-        for arguments in re.findall(
-            r"(?:from_plain|Call|parse\w*|read\w*|load\w*|of_all_nodes)\((.*)", path.read_text()
-        ):
+        for arguments in re.findall(r"(?:from_plain|Call|(?:parse|read|load|of_all)\w*)\((.*)", path.read_text()):
             name = ".".join(path.relative_to(checkout).with_suffix("").parts).removesuffix(".__init__")
             for word in re.findall(r"(?:^|, )([A-Z_]\w+)[,)]", arguments):
                 value = getattr(importlib.import_module(name), word, None)
@@ -123,6 +121,8 @@ def test_only_states_are_unknown_to_a_stored_record_at_run_time(checkout):
     """A record that is imported for the type checker alone would be taken for a state, and its JSON refused."""
     sources = "".join(path.read_text() for path in (checkout / "kvmha").rglob("*.py"))
     allowed = {*re.findall(r"(\w+) = Literal\[", sources), *SIMPLE_TYPES, "Literal", "tuple", "dict", "Mapping"}
+    # A snapshot's firmware lies beside its JSON.
+    allowed.add("bytes")
     records = list(dict.fromkeys(list_stored_records(checkout)))
     assert len(records) > 30
     for record in records:
