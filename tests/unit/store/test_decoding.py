@@ -113,7 +113,7 @@ def list_stored_records(checkout):
             name = ".".join(path.relative_to(checkout).with_suffix("").parts).removesuffix(".__init__")
             for word in re.findall(r"(?:^|, )([A-Z_]\w+)[,)]", arguments):
                 value = getattr(importlib.import_module(name), word, None)
-                if isinstance(value, type) and issubclass(value, Record):
+                if isinstance(value, type) and Record in value.__mro__[1:]:
                     yield value
 
 
