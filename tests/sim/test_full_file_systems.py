@@ -11,6 +11,7 @@ from tests.sim.guests import STOP
 from tests.sim.test_long_actions import begin_slow_stop, expect_fencing
 from tests.sim.test_real_time import ALL_ON_N1, confirm_off, expect_places, hit
 from tests.sim.tools import timers
+from tests.sim.tools.pacemaker import Pacemaker
 
 
 def read_files_line(world, node):
@@ -104,3 +105,16 @@ def test_a_fencing_is_requested_while_both_are_full():
     hit(world, faults.POWER, "n3")
     expect_fencing(world, "n3")
     world.nodes["n1"].files.fill("/run", False)
+
+
+@pytest.mark.parametrize("is_still_full", [True, False])
+def test_a_lone_host_that_saves_no_configuration_makes_no_disk(is_still_full):
+    world = pair.pair()
+    faults.inject(world, faults.POWER, world.nodes["n2"])
+    world.settle()
+    if is_still_full:
+        faults.inject(world, faults.FULL_VAR, world.nodes["n1"])
+    else:
+        world.nodes["n1"].part(Pacemaker).saves_cib = False
+        world.kvmha("n1", "guest set web1 priority=3", rc=0)
+    assert "cannot save the cluster's configuration" in world.kvmha("n1", "disk add web1 16M pool=fast", rc=2).err

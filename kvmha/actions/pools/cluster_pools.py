@@ -17,6 +17,7 @@ from kvmha.actions.pools.folder_storage import FolderStorage
 from kvmha.actions.pools.rbd_storage import RbdStorage
 from kvmha.actions.pools.storage import PoolStorage
 from kvmha.cluster.description.fields import ClusterDescription
+from kvmha.cluster.state import unwritable_files
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import CommandError
@@ -121,6 +122,7 @@ class ClusterPools:
         """
         storage = self.storage(pool)
         storage.refuse_unready()
+        unwritable_files.refuse_unsaved(self.live)
         size = storage.round_size(size)
         new = PoolDisk(
             name="",

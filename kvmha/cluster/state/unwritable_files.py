@@ -8,7 +8,9 @@ from __future__ import annotations
 from xml.etree import ElementTree
 
 from kvmha.cluster.state.live import LiveCluster
+from kvmha.errors import UserError
 from kvmha.host import Host
+from kvmha.remedy import about, advise
 from kvmha.store.attributes import UNWRITABLE
 from kvmha.tools.linux import unwritable_folders
 from kvmha.tools.pacemaker import node_attributes
@@ -34,6 +36,16 @@ def query(host: Host) -> list[tuple[str, str, str]]:
     """Return node, fault and path of all that is published."""
     texts = node_attributes.try_of_all_nodes(host, UNWRITABLE, timeout=TIMEOUT_S)
     return [(node, *word.partition(":")[::2]) for node in texts for word in texts[node].split()]
+
+
+def refuse_unsaved(live: LiveCluster) -> None:
+    """Raise UserError if this node is alone, and does not save the configuration: a power cut would undo a change."""
+    if len(live.list_online()) != 1:
+        return
+    paths = [word.partition(":")[2] for word in unwritable_folders.list_faults(live.host)]
+    if any(CIB_FILE.startswith(f"{path}/") for path in paths) or _is_saved_cib_outdated(live.host):
+        problem = "cannot save the cluster's configuration, and no other node is online: a new disk might be forgotten"
+        raise UserError(about(live.here, problem), "see " + advise("kvmha status"))
 
 
 def _is_saved_cib_outdated(host: Host) -> bool:
