@@ -54,6 +54,7 @@ interval:
   kvmha/features/migration/pacemaker_move.py: 1
   kvmha/features/reconcile/history.py: 1
   kvmha/features/reconcile/networks.py: 2
+  kvmha/features/reconcile/overlooked_failures.py: 1
   kvmha/features/site/link.py: 2
   kvmha/features/update/node_packages.py: 1
   kvmha/features/update/runner.py: 3

@@ -202,6 +202,18 @@ def test_the_lock_of_a_running_backup_stays(ahead_s):
     assert backup.done.rc == 0
 
 
+@for_each_error(quick="")
+def test_a_remark_ends_although_the_clock_was_wrong_at_its_time(ahead_s):
+    world = pair.pair()
+    set_wrong(world, ahead_s, "n1")
+    lose(world, "n2")
+    world.sleep(60)
+    clocks.correct_all(world)
+    boot(world, "n2")
+    let_hosts_compare(world)
+    assert [point["said"] for point in Status(world, "n1").amiss if point["name"] == "actions"] == []
+
+
 # ---------------------------------------------------- commands, and the comparison
 
 

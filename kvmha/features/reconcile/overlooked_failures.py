@@ -1,7 +1,8 @@
-"""Have a resource probed again whose monitor has failed after this node's clock was set back.
+"""Have a resource probed again whose monitor has changed its answer after this node's clock was set back.
 
 The scheduler orders the results of one monitor by their times (sort_op_by_callid in Pacemaker's lib/pengine, seen with
-2.1.5). So it takes the earlier success for the last result, and recovers nothing. The probe replaces that history.
+2.1.5). So it takes the earlier success for the last result, and recovers nothing; and an earlier remark never ends.
+The probe replaces that history.
 """
 
 from __future__ import annotations
@@ -15,15 +16,26 @@ from kvmha.tools.pacemaker.cib.node_status import DEGRADED, RUNNING
 
 TIMEOUT_S = 30.0
 
+AHEAD_S = 60.0
+
 
 def probe_again(context: MigrationContext, say: Callable[[str], None]) -> bool:
     """Do that; tell whether there was no such resource. Raises CommandError."""
-    overlooked = _find_overlooked(context.document.root, context.here)
+    root = context.document.root
+    remarks = _find_future_remarks(root, context.here, context.host.wall_clock())
+    overlooked = sorted({*_find_overlooked(root, context.here), *remarks})
     names = [name for name in overlooked if consent.may_act(context.document, context.status, name)]
     for name in names if names and context.is_quiet() else ():
         crm_resource.refresh(context.host, name, node=context.here, timeout=TIMEOUT_S, is_alone=True)
-        say(f"{name}: is probed again, as the cluster has overlooked its failure after the clock was set back")
+        say(f"{name}: is probed again, as its results are out of order since the clock was set back")
     return not names
+
+
+def _find_future_remarks(root: Element, node: str, now: float) -> Iterator[str]:
+    """Yield each resource with a reduced service that is dated in the future."""
+    for result in node_status.operation_results(root):
+        if result.node == node and result.interval_ms and result.rc in DEGRADED and result.at > now + AHEAD_S:
+            yield result.resource
 
 
 def _find_overlooked(root: Element, node: str) -> Iterator[str]:
