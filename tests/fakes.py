@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from copy import copy
@@ -226,6 +227,8 @@ class FakeHost(Host):
         return self.links.get(path, path) == self.links.get(other, other)
 
     def inode(self, path: str) -> tuple[int, int]:
+        if self.links.get(path, path) not in self.files:
+            raise FileNotFoundError(errno.ENOENT, "No such file or directory", path)
         return 0, list(self.files).index(self.links.get(path, path))
 
     def mode_and_owner(self, path: str) -> tuple[int, int]:
