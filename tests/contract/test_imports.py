@@ -29,7 +29,7 @@ HEAVY = {
 OF_A_GUEST = {
     "kvmha", "kvmha.module_finder", "kvmha.record", "kvmha.host",
     "kvmha.ocf", "kvmha.ocf.agent", "kvmha.ocf.codes", "kvmha.ocf.env", "kvmha.ocf.spec",
-    "kvmha.policy", "kvmha.policy.guests.guest", "kvmha.policy.guests.guest_state",
+    "kvmha.policy", "kvmha.policy.guests", "kvmha.policy.guests.guest", "kvmha.policy.guests.guest_state",
     "kvmha.tools", "kvmha.tools.qemu", "kvmha.tools.qemu.qemu_process",
     "kvmha.resources", "kvmha.resources.virtual_domain", "kvmha.resources.virtual_domain.params",
     "kvmha.resources.virtual_domain.started_domains",
@@ -37,7 +37,7 @@ OF_A_GUEST = {
 OF_AN_ADDRESS = {
     "kvmha", "kvmha.module_finder", "kvmha.record", "kvmha.host",
     "kvmha.ocf", "kvmha.ocf.agent", "kvmha.ocf.codes", "kvmha.ocf.env", "kvmha.ocf.spec", "kvmha.ocf.state_file",
-    "kvmha.policy", "kvmha.policy.networks.network_links",
+    "kvmha.policy", "kvmha.policy.networks", "kvmha.policy.networks.network_links",
     "kvmha.tools", "kvmha.tools.network", "kvmha.tools.network.rtnetlink",
     "kvmha.resources", "kvmha.resources.floating_ip", "kvmha.resources.floating_ip.params",
     "kvmha.resources.floating_ip.monitor",
@@ -45,7 +45,8 @@ OF_AN_ADDRESS = {
 OF_A_REPLICA = {
     "kvmha", "kvmha.module_finder", "kvmha.record", "kvmha.host",
     "kvmha.ocf", "kvmha.ocf.agent", "kvmha.ocf.codes", "kvmha.ocf.env", "kvmha.ocf.spec", "kvmha.ocf.state_file",
-    "kvmha.policy", "kvmha.policy.drbd.replica", "kvmha.policy.drbd.peer_data", "kvmha.policy.drbd.promotion",
+    "kvmha.policy", "kvmha.policy.drbd", "kvmha.policy.drbd.replica", "kvmha.policy.drbd.peer_data",
+    "kvmha.policy.drbd.promotion",
     "kvmha.tools", "kvmha.tools.drbd",
     "kvmha.resources", "kvmha.resources.drbd", "kvmha.resources.drbd.params", "kvmha.resources.drbd.replica_state",
     "kvmha.resources.drbd.lasting_file", "kvmha.resources.drbd.peer_data_store", "kvmha.resources.drbd.promotion_score",
