@@ -200,7 +200,10 @@ class Systemctl:
             return 2_000_000 + self.process.node.boots
         if (name, key) == ("pacemaker.service", "ActiveEnterTimestampMonotonic"):
             daemons = self.process.node.part(Pacemaker)
-            return round((daemons.process.started_at - daemons.node.booted_at) * 1e6) if daemons.is_running else 0
+            if not daemons.is_running:
+                return 0
+            # Zero stands for never, and here the daemons may start at the very moment of the boot.
+            return 1 + round((daemons.process.started_at - daemons.node.booted_at) * 1e6)
         found = self.manager.find(name)
         unit = found or Unit(name, {})
         if key in units.LISTS:
