@@ -122,7 +122,7 @@ host.Host.read_bytes = lambda *_: b'provider="kvmha"'
 host.Host.list_names = lambda *_: []
 host.Host.write = host.Host.remove = lambda *_: None
 __file__ = sys.argv.pop(1) + "/handlers/has-work"
-exec(open(__file__).read())
+exec(open(__file__, "rb").read())
 """
 
 
