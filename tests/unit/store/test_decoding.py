@@ -109,7 +109,9 @@ def test_a_state_is_a_string(field, value):
 def list_stored_records(checkout):
     """Yield the records that some module hands to from_plain, a call, a row or a parser."""
     for path in (checkout / "kvmha").rglob("*.py"):
-        for arguments in re.findall(r"(?:from_plain|Call|parse\w*|[A-Z]\.(?:read|load|of_all)\w*)\((.*)", path.read_text()):
+        for arguments in re.findall(
+            r"(?:from_plain|Call|parse\w*|[A-Z]\.(?:read|load|of_all)\w*)\((.*)", path.read_text()
+        ):
             name = ".".join(path.relative_to(checkout).with_suffix("").parts).removesuffix(".__init__")
             for word in re.findall(r"(?:^|, )([A-Z_]\w+)[,)]", arguments):
                 value = getattr(importlib.import_module(name), word, None)
