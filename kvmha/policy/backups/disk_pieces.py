@@ -100,33 +100,6 @@ def whole_pieces(parts: Sequence[tuple[int, int]], disk_size: int) -> set[int]:
     return set(range(count_pieces(disk_size))) - touched_pieces(outside, disk_size)
 
 
-def stamp_pieces(
-    disk_size: int,
-    *,
-    changed: Iterable[tuple[int, int]] | None,
-    zeros: Sequence[tuple[int, int]],
-    before: Mapping[int, tuple[int, int]],
-    now: int,
-) -> list[int]:
-    """Return the time stamp of each piece.
-
-    ``before`` has size and time stamp of the pieces in the last backup, from which on ``changed`` counts; that is None
-    where nobody knows. ``now`` is a time stamp that none of them has.
-    """
-    written = None if changed is None else touched_pieces(changed, disk_size)
-    empty = whole_pieces(zeros, disk_size)
-    stamps = []
-    for index, size in enumerate(piece_sizes(disk_size)):
-        old_size, old_stamp = before.get(index, (0, 0))
-        if index in empty:
-            stamps.append(ZEROS)
-        elif written is not None and index not in written and old_size == size:
-            stamps.append(old_stamp)
-        else:
-            stamps.append(now)
-    return stamps
-
-
 def plan_pieces(
     disk_size: int,
     *,
@@ -139,15 +112,12 @@ def plan_pieces(
     """Return which pieces are read, and their time stamps.
 
     ``before`` has the time stamps of the last backup, which was of this very disk; ``span`` when that was made, and
-    when this one is.
+    when this one is. ``changed`` are the parts that were written since; None if that is not known.
     """
     now = max([int(span[1]), ZEROS + 1, *(stamp // SECOND + 1 for stamp in before.values())])
-    sizes = piece_sizes(disk_size)
     holes = _count_holes(zeros, disk_size)
-    old = {index: (size, before.get(index, ZEROS * SECOND) // SECOND) for index, size in enumerate(sizes)}
-    seconds = stamp_pieces(disk_size, changed=changed, zeros=zeros, before=old, now=now)
-    used = set(range(len(sizes))) - whole_pieces(zeros, disk_size)
-    written = {index for index in used if seconds[index] == now}
+    used = set(range(count_pieces(disk_size))) - whole_pieces(zeros, disk_size)
+    written = used if changed is None else used & touched_pieces(changed, disk_size)
     unchanged = used - written
     candidates = unchanged if checks_unchanged else set()
     checked = {
@@ -156,7 +126,7 @@ def plan_pieces(
         if _has_turn(index, *span) or before.get(index, 0) % SECOND != holes.get(index, 0) // SECTOR
     }
     if checks_unchanged and unchanged and not checked & before.keys():
-        checked.add(min(unchanged, key=lambda index: (index not in before, seconds[index], index)))
+        checked.add(min(unchanged, key=lambda index: (index not in before, before.get(index, 0) // SECOND, index)))
     read = written | checked
     stamps = {index: before[index] for index in unchanged & before.keys()}
     stamps.update({index: now * SECOND + holes.get(index, 0) // SECTOR for index in read})

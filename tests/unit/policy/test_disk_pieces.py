@@ -8,13 +8,13 @@ from hypothesis import strategies as st
 
 from kvmha.policy.backups import disk_pieces
 from kvmha.policy.backups.disk_pieces import (
+    SECOND,
     SMALLEST,
     ZEROS,
     count_pieces,
     piece_path,
     piece_size,
     piece_sizes,
-    stamp_pieces,
 )
 
 GIB = 1 << 30
@@ -41,10 +41,13 @@ def test_the_last_piece_has_what_is_left():
     assert piece_sizes(9 * MIB) == [4 * MIB, 4 * MIB, MIB]
 
 
-def stamps(size=16 * MIB, changed=(), zeros=(), before=None, now=100):
-    if before is None:
-        before = {index: (piece, 50 + index) for index, piece in enumerate(piece_sizes(size))}
-    return stamp_pieces(size, changed=changed, zeros=zeros, before=before, now=now)
+def stamps(size=16 * MIB, changed=(), zeros=()):
+    """Return the second of each piece's time stamp after a backup at 100; ZEROS for a piece that is left out."""
+    before = {index: (50 + index) * SECOND for index in range(count_pieces(size))}
+    plan = disk_pieces.plan_pieces(
+        size, changed=changed, zeros=zeros, before=before, span=(60, 100), checks_unchanged=False
+    )
+    return [plan.stamps.get(index, ZEROS * SECOND) // SECOND for index in before]
 
 
 def test_what_did_not_change_keeps_its_time():
@@ -58,11 +61,6 @@ def test_one_byte_on_a_border_touches_one_piece_and_two_bytes_two():
 
 def test_the_unknown_counts_as_changed():
     assert stamps(changed=None) == [100] * 4
-    assert stamps(before={}) == [100] * 4
-
-
-def test_a_piece_of_another_size_counts_as_changed():
-    assert stamps(size=15 * MIB, before={0: (4 * MIB, 50), 3: (4 * MIB, 53)}) == [50, 100, 100, 100]
 
 
 def test_a_piece_within_a_hole_is_zeros_whatever_was_there():
