@@ -87,7 +87,8 @@ def test_sent_changes_make_the_same_backup_and_disk_at_the_other_site(workplace)
     pulled = differences.copy_backup(host, workplace.restic, own, base)
     image = create(workplace.folder / "standby.raw")
     disk = layers.plain_disk(host, str(image))
-    differences.write_differences(host, own, None, pulled, "vda", disk)
+    change = differences.Comparison(own, None, pulled).plan("vda")
+    differences.write_differences(host, own, pulled, "vda", disk, change)
     assert read(image) == FIRST
 
     write(workplace.disk, LATER)
@@ -99,11 +100,13 @@ def test_sent_changes_make_the_same_backup_and_disk_at_the_other_site(workplace)
     store_view(host, workplace.restic, view, prepared=Preparation(send=lines.append))
     receiver = ChangesReceiver(host, own, pulled, {"vda": disk})
     *_, received = map(receiver.take, lines)
-    differences.write_differences(host, own, pulled, received.backup, "vda", disk, blocks=received.list_blocks("vda"))
+    change = differences.Comparison(own, pulled, received.backup).plan("vda")
+    differences.write_differences(host, own, received.backup, "vda", disk, change, blocks=received.list_blocks("vda"))
     assert read(image) == expected
     assert disk_comparison.is_same_disk(host, own, received.backup, "vda", disk)
 
-    differences.write_differences(host, own, received.backup, pulled, "vda", disk)
+    change = differences.Comparison(own, received.backup, pulled).plan("vda")
+    differences.write_differences(host, own, pulled, "vda", disk, change)
     assert read(image) == FIRST
 
 

@@ -67,7 +67,7 @@ def test_pieces_are_not_fetched_until_the_disk_of_the_host_is_full():
         volume.free = MIB
 
     def write(host, restic, backup):
-        change = differences.Comparison(restic, None, backup, lambda: None).plan("vda")
+        change = differences.Comparison(restic, None, backup).plan("vda")
         reader = stored_pieces.PieceReader(host, restic, backup, "vda", only=change.pieces, watch=fill)
         reader.read(lambda _data, at: written.append(at))
 
@@ -81,7 +81,8 @@ def test_pieces_are_not_fetched_until_the_disk_of_the_host_is_full():
 def test_no_differences_are_written_to_a_disk_that_is_too_small():
     def write(host, restic, backup):
         larger = backup.replace(disks={**backup.disks, "vda": 32 * MIB})
-        differences.write_differences(host, restic, None, larger, "vda", find_disks(host)["vda"])
+        change = differences.Comparison(restic, None, larger).plan("vda")
+        differences.write_differences(host, restic, larger, "vda", find_disks(host)["vda"], change)
 
     assert_use_refused(stopped_with_backup(), write, f"too small: {16 * MIB} bytes")
 

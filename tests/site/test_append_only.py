@@ -74,7 +74,7 @@ def test_the_backup_is_copied_beside_the_part_that_cannot_be_removed(place, monk
     assert not catalog.is_whole(part, own.list_files(part.id))
 
     new = differences.copy_backup(host, place.restic, own, last)
-    differences.write_differences(host, own, old, new, "vda", disk)
+    differences.write_differences(host, own, new, "vda", disk, differences.Comparison(own, old, new).plan("vda"))
     assert place.digest(place.folder / "replica") == place.digest()
     assert differences.copy_backup(host, place.restic, own, last).id == new.id
     assert [each.id for each in catalog.find_backups(own)] == [old.id, new.id]

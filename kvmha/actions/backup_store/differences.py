@@ -9,7 +9,7 @@ from __future__ import annotations
 import collections
 import contextlib
 import shutil
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable
 
 from kvmha.actions.backup_store import catalog, store
 from kvmha.actions.backup_store.catalog import FORMATS, NOT_WHOLE, NOTE, RENAMED, TAGS, is_finished, parse_backups
@@ -37,7 +37,7 @@ RENAME_GAP_S = 0.02
 
 
 class Listing(Record):
-    """What a repository has that nobody vouches for."""
+    """The backups of another site's repository, which is not trusted."""
 
     backups: tuple[Backup, ...]
     """The finished ones, in the order in which they were made."""
@@ -98,34 +98,22 @@ def refuse_full_repository(own: Restic, needed: int = 0) -> None:
             )
 
 
-def copy_backup(
-    host: Host,
-    source: Restic,
-    own: Restic,
-    backup: Backup,
-    *,
-    watch: Callable[[], object] = lambda: None,
-    say: Say = say_nothing,
-) -> Backup:
+def copy_backup(host: Host, source: Restic, own: Restic, backup: Backup, *, say: Say = say_nothing) -> Backup:
     """Copy a backup unless it is here, have it count, and return it as ``own`` has it. Raises UserError, ResticError.
 
     A copy that was interrupted does not count, and the next call continues it.
     """
     if error := backup_error(backup):
         raise UserError(f"backup {backup.id} is refused: {error}")
-    store.repair_index(own, watch)
+    store.repair_index(own)
     found = find_same(parse_backups(own.snapshots(tags=TAGS)), backup)
     # One that was made here from sent changes may be of a run of restic that could read only a part. It is left to the
     # next prune: a removal needs the repository for itself, and an append-only one refuses it.
     unfinished = [each.id for each in found if not is_finished(each)]
     broken = [each for each in unfinished if _list_sizes(own, each) != _list_sizes(source, backup.id)]
     if len(found) == len(broken):
-
-        def watch_room() -> None:
-            watch()
-            refuse_full_repository(own)
-
-        own.copy_snapshot(source, backup.id, watch=watch_room, on_progress=_tell_progress(host, say, backup.guest))
+        progress = _tell_progress(host, say, backup.guest)
+        own.copy_snapshot(source, backup.id, watch=lambda: refuse_full_repository(own), on_progress=progress)
         found = find_same(parse_backups(own.snapshots(tags=TAGS)), backup)
     found = [each for each in found if each.id not in broken]
     if not found:
@@ -175,21 +163,13 @@ def follow_rename(own: Restic, backup: Backup, name: str) -> None:
 class Comparison:
     """Two backups of one repository. restic is asked once for all disks. Methods raise ResticError."""
 
-    def __init__(
-        self,
-        restic: Restic,
-        old: Backup | None,
-        new: Backup,
-        watch: Callable[[], object] = lambda: None,
-        known: Differences | None = None,
-    ) -> None:
+    def __init__(self, restic: Restic, old: Backup | None, new: Backup, known: Differences | None = None) -> None:
         self._restic = restic
         self._old = old
         self._new = new
-        self._watch = watch
         self._files: dict[str, dict[str, StoredFile]] = {}
         self.differences = known
-        """What was known to who made the new one; or what restic has answered, if it was asked."""
+        """``known``, from whoever made the new backup; or else restic's answer, once it has been asked."""
 
     def plan(self, target: str, *, is_empty: bool = False, is_back: bool = False) -> DiskChange:
         """Return what brings a disk from the old backup to the new one, or back; or an empty disk to the new one.
@@ -198,20 +178,15 @@ class Comparison:
         """
         old = self._old
         new = self._new
-        with self._refusing():
+        try:
             if is_empty or old is None or target not in old.disks:
                 return plan_change((), 0, self._list_pieces(new, target), new.disks[target])
             before, after = self._find_different(old, target)
+        except ValueError as error:
+            raise UserError(about(new.guest, f"backup {new.id} is refused: {error}")) from None
         sides = [(before, old.disks[target]), (after, new.disks[target])]
         first, second = reversed(sides) if is_back else sides
         return plan_change(*first, *second)
-
-    @contextlib.contextmanager
-    def _refusing(self) -> Iterator[None]:
-        try:
-            yield
-        except ValueError as error:
-            raise UserError(about(self._new.guest, f"backup {self._new.id} is refused: {error}")) from None
 
     def _list_pieces(self, backup: Backup, target: str) -> set[int]:
         if backup.id not in self._files:
@@ -230,7 +205,7 @@ class Comparison:
         if piece_size(old_size) != piece_size(new_size):
             return self._list_pieces(old, target), self._list_pieces(new, target)
         if self.differences is None:
-            self.differences = self._restic.compare(old.id, new.id, watch=self._watch)
+            self.differences = self._restic.compare(old.id, new.id)
         before = parse_pieces(self.differences.old, target, old_size)
         after = parse_pieces(self.differences.new, target, new_size)
         more = plan_change((), 0, after, new_size).size - plan_change((), 0, before, old_size).size
@@ -243,34 +218,26 @@ class Comparison:
 def write_differences(
     host: Host,
     restic: Restic,
-    old: Backup | None,
     new: Backup,
     target: str,
     disk: Disk,
+    change: DiskChange,
     *,
-    change: DiskChange | None = None,
-    watch: Callable[[], object] = lambda: None,
     say: Say = say_nothing,
     blocks: Iterable[tuple[bytes, int]] | None = None,
 ) -> None:
-    """Make a disk that has the old backup, or without one only zeros, that of the new one, and flush it.
+    """Bring a disk to a backup of this repository, by the change that a ``Comparison`` has planned, and flush it.
 
-    Both are backups of this repository. ``change`` is their comparison, if the caller has it, and ``blocks`` are the
-    bytes that differ in its pieces, with their offsets. After an interruption the same call completes the disk, and one
-    with the backups exchanged takes it back. Raises UserError, CommandError.
+    ``blocks`` are the bytes that differ in its pieces, with their offsets. After an interruption the same call
+    completes the disk, and the change that is planned with ``is_back`` takes it back. Raises UserError, CommandError.
     """
-    if change is None:
-        change = Comparison(restic, old, new, watch).plan(target)
     size = new.disks[target]
-    reader = PieceReader(
-        host, restic, new, target, is_secret=bool(disk.image.encryption), only=change.pieces, watch=watch, say=say
-    )
+    reader = PieceReader(host, restic, new, target, is_secret=bool(disk.image.encryption), only=change.pieces, say=say)
     with layers.reach(host, disk, write=True) as access, qemu_nbd.open_image(host, access) as image:
         if image.size < size:
             raise UserError(about(disk.image.label, f"too small: {image.size} bytes ({target} has {size})"))
         # First, as it makes room.
         for start, length in change.zeros:
-            watch()
             if start < image.size:
                 image.write_zeros(min(length, image.size - start), start)
         try:

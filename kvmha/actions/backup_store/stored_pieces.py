@@ -23,7 +23,7 @@ from kvmha.policy.backups.disk_pieces import piece_index, piece_path, piece_size
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.values.formats import format_count
 from kvmha.remedy import about
-from kvmha.tools.restic import Restic, ResticError
+from kvmha.tools.restic import Restic, ResticError, StoredFile
 
 ON_DISK = "/var/tmp"
 IN_MEMORY = "/dev/shm"
@@ -52,8 +52,15 @@ def refuse_unreadable(
     """Raise the UserError that a ``PieceReader`` of one of these disks would, without reading it; ResticError."""
     for target in targets:
         PieceReader(host, restic, backup, target, is_secret=target in secret).count_batch()
-    if not is_whole(backup, restic.list_files(backup.id)):
+    _list_whole(restic, backup)
+
+
+def _list_whole(restic: Restic, backup: Backup) -> dict[str, StoredFile]:
+    """Return the files of a backup. Raises UserError if it lacks a piece."""
+    files = restic.list_files(backup.id)
+    if not is_whole(backup, files):
         raise UserError(about(backup.guest, f"backup {backup.id} {NOT_WHOLE} (choose another one)"))
+    return files
 
 
 class PieceReader:
@@ -121,13 +128,10 @@ class PieceReader:
             # Such a backup may be another site's, with files of any size.
             pieces = sorted(self._only)
             self._least_free = min(free // 8, LARGEST[IN_MEMORY])
-            return [pieces[at : at + count] for at in range(0, len(pieces) or 1, count)], len(pieces) * self._size
-        if self._target in backup.data and backup.data[self._target] <= count * self._size:
+        elif self._target in backup.data and backup.data[self._target] <= count * self._size:
             return [], backup.data[self._target]
-        files = self._restic.list_files(backup.id)
-        if not is_whole(backup, files):
-            raise UserError(about(backup.guest, f"backup {backup.id} {NOT_WHOLE} (choose another one)"))
-        pieces = sorted(find_pieces(files, self._target))
+        else:
+            pieces = sorted(find_pieces(_list_whole(self._restic, backup), self._target))
         return [pieces[at : at + count] for at in range(0, len(pieces) or 1, count)], len(pieces) * self._size
 
     def _fetch(self, batch: list[int] | None, folder: Path, drain: Callable[[], None]) -> list[Path]:

@@ -274,9 +274,7 @@ class HomeDisks:
                 elif source is not old:
                     change = comparison.plan(target)
                     blocks = plan.received.list_blocks(target) if plan.received else None
-                    differences.write_differences(
-                        host, own, old, new, target, disk, change=change, say=self.say, blocks=blocks
-                    )
+                    differences.write_differences(host, own, new, target, disk, change, say=self.say, blocks=blocks)
         for note in stored_disks.restore_firmware(host, guest, plan.firmware):
             self.say(f"{guest}: {note}")
         record = BackupRecord(at=new.at, id=new.id, node=self._home.here, is_frozen=new.is_frozen)

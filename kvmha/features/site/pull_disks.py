@@ -149,9 +149,7 @@ class DiskUpdate:
             disk = self._open_disk({**self._replica.disks, **self._replica.next_disks}[target].name)
             is_sent = backup is self._new and target in self._kept and self._is_base_known and bool(change.pieces)
             blocks = self._received.list_blocks(target) if self._received and is_sent else None
-            write_differences(
-                standby.host, self._own, None, backup, target, disk, change=change, say=standby.report, blocks=blocks
-            )
+            write_differences(standby.host, self._own, backup, target, disk, change, say=standby.report, blocks=blocks)
 
     def _take_back(self) -> None:
         if self._old is None:

@@ -6,17 +6,7 @@ apart by their words too. Repository and password file go through the environmen
 
 from __future__ import annotations
 
-from kvmha.tools.restic.answers import (
-    ID_LENGTH,
-    BackupResult,
-    Differences,
-    Snapshot,
-    StoredFile,
-    format_time,
-    parse_nanoseconds,
-    parse_snapshots,
-    parse_time,
-)
+from kvmha.tools.restic.answers import Differences, Snapshot, StoredFile, format_time, parse_snapshots, parse_time
 from kvmha.tools.restic.errors import (
     PROGRAM,
     IncompleteBackupError,
@@ -28,18 +18,14 @@ from kvmha.tools.restic.errors import (
     parse_error,
 )
 from kvmha.tools.restic.process import QUERY_LIMIT
-from kvmha.tools.restic.repository import DATA_LIMIT, FUSE_PROGRAM, PRUNE_LIMIT, Restic
+from kvmha.tools.restic.repository import FUSE_PROGRAM, Restic
 
 __all__ = [
-    "BackupResult",
-    "DATA_LIMIT",
     "Differences",
     "FUSE_PROGRAM",
-    "ID_LENGTH",
     "IncompleteBackupError",
     "NotRemovedError",
     "PROGRAM",
-    "PRUNE_LIMIT",
     "QUERY_LIMIT",
     "RepositoryDamagedError",
     "RepositoryLockedError",
@@ -50,7 +36,6 @@ __all__ = [
     "StoredFile",
     "format_time",
     "parse_error",
-    "parse_nanoseconds",
     "parse_snapshots",
     "parse_time",
 ]

@@ -141,14 +141,8 @@ class ResticRunner:
             return environment
         return {**environment, "PATH": f"{folder}:{environment.get('PATH', ':'.join(PATH))}"}
 
-    def _run(
-        self,
-        *words: str,
-        source: ResticRunner | None = None,
-        timeout: float = QUERY_LIMIT,
-        **how: Any,
-    ) -> str:
-        """Return what restic prints."""
+    def _run(self, *words: str, source: ResticRunner | None = None, timeout: float = QUERY_LIMIT, **how: Any) -> str:
+        """Return what restic prints; ``how`` is as for ``_chunks``."""
 
         def run() -> str:
             return "\n".join(self._lines(*words, source=source, timeout=timeout, **how))

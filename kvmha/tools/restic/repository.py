@@ -7,13 +7,14 @@ import os
 import re
 import select
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kvmha.host import CommandError, CommandTimeout, ending_with_us
 from kvmha.tools.restic.answers import (
     ID_LENGTH,
     BackupResult,
     Differences,
+    Snapshot,
     StoredFile,
     format_time,
     parse_message,
@@ -31,12 +32,11 @@ from kvmha.tools.restic.errors import (
 )
 from kvmha.tools.restic.process import EXIT_LIMIT, QUERY_LIMIT, STALE_S, WATCH_INTERVAL, ResticRunner, watch_nothing
 
-if TYPE_CHECKING:
-    from kvmha.tools.restic.answers import Snapshot
-
 FUSE_PROGRAM = "fusermount"
 """What ``mount`` needs; it comes with the package fuse3."""
 
+WITH_US = ("setpriv", "--pdeathsig", "KILL")
+"""Before restic, so that it ends with this process."""
 
 DATA_LIMIT = 7 * 86_400.0
 """Seconds for what moves data: a first backup or copy of terabytes takes days."""
@@ -120,7 +120,7 @@ class Restic(ResticRunner):
         lines = self._lines("--no-lock", "diff", old, new, timeout=PRUNE_LIMIT, watch=watch)
         return {change["path"] for change in map(parse_message, lines) if {"M", "+"} & {*change.get("modifier", "")}}
 
-    def compare(self, old: str, new: str, *, watch: Callable[[], object] = watch_nothing) -> Differences:
+    def compare(self, old: str, new: str) -> Differences:
         """Return what differs between two snapshots, but for folders."""
         before = set[str]()
         after = set[str]()
@@ -128,7 +128,7 @@ class Restic(ResticRunner):
         last = ""
         words = ("--json", "--no-lock", "diff", old, new)
         try:
-            for line in self._lines(*words, is_text=True, timeout=PRUNE_LIMIT, watch=watch):
+            for line in self._lines(*words, is_text=True, timeout=PRUNE_LIMIT):
                 message = parse_message(line)
                 path = message.get("path", "/")
                 modifier = message.get("modifier", "")
@@ -218,10 +218,9 @@ class Restic(ResticRunner):
         """Copy one snapshot without a lock in its repository. restic copies nothing, and succeeds, if it is gone."""
         # By its whole id: another snapshot can be made to have the same short one.
         words = ("--no-lock", "copy", source._long_ids.get(snapshot, snapshot), *self._cache_options())
-        prefix = ("setpriv", "--pdeathsig", "KILL")
 
         def run() -> None:
-            lines = self._lines(*words, source=source, prefix=prefix, must_flow=True, timeout=DATA_LIMIT, watch=watch)
+            lines = self._lines(*words, source=source, prefix=WITH_US, must_flow=True, timeout=DATA_LIMIT, watch=watch)
             for line in lines:
                 if match := COPIED.search(line):
                     on_progress(f"{match[1]} %")
@@ -268,7 +267,7 @@ class Restic(ResticRunner):
     ) -> BackupResult:
         words = ("backup", "--host", host, "--time", format_time(at), *_repeat("--tag", tags), *words)
         # With its parent process ends restic too, which would otherwise store what it can still read.
-        prefix = ("setpriv", "--pdeathsig", "KILL", *env, "TZ=UTC")
+        prefix = (*WITH_US, *env, "TZ=UTC")
         summary: dict[str, Any] = {}
 
         def run() -> None:
@@ -309,7 +308,7 @@ class Restic(ResticRunner):
         It holds a lock, so that nobody cleans up meanwhile, unless the repository is full or read-only.
         """
         words = ("restore", snapshot, "--target", folder, *_repeat("--include", only), *_repeat("--exclude", without))
-        prefix = ("setpriv", "--pdeathsig", "KILL") if os.geteuid() == 0 else ()
+        prefix = WITH_US if os.geteuid() == 0 else ()
         if self._had_lock or self.can_lock():
             try:
                 self._run(*words, prefix=prefix, timeout=DATA_LIMIT, watch=watch)
