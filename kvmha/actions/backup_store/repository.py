@@ -76,7 +76,7 @@ def read_state(host: Host, known: ClusterBackups, guests: Sequence[str], *, time
     catalog = Catalog(host, open_repository(host, known.settings), timeout=timeout, whole=recorded)
     newest = filter(None, map(catalog.newest, guests))
     return StoredState(
-        last={each.guest: BackupRecord(at=each.at, id=each.id, is_frozen=each.is_frozen) for each in newest},
+        last={each.guest: each.make_record() for each in newest},
         ahead=tuple(backup for guest in guests for backup in catalog.dated_ahead(guest)),
         foreign=tuple(filter(None, (find_foreign(host, catalog, known, guest) for guest in guests))),
     )
@@ -103,10 +103,7 @@ def refuse_foreign(host: Host, known: ClusterBackups, guest: str, *, override: b
     """
     is_first = not known.backups.get(guest, BackupRecord()).at
     found = []
-    kinds = [False]
-    if is_first and known.settings.offsite:
-        kinds.append(True)
-    for is_offsite in kinds:
+    for is_offsite in (False, True) if is_first and known.settings.offsite else (False,):
         restic = open_repository(host, known.settings, is_offsite=is_offsite)
         try:
             foreign = find_foreign(host, Catalog(host, restic, guest), known, guest)
@@ -200,5 +197,4 @@ def record_restore(host: Host, restic: Restic, guest: str) -> None:
         # It may be read-only.
         with contextlib.suppress(CommandError):
             protect_backup(restic, foreign)
-        record = BackupRecord(at=foreign.at, id=foreign.id, is_frozen=foreign.is_frozen)
-        cluster_records.record_backup(host, guest, record)
+        cluster_records.record_backup(host, guest, foreign.make_record())

@@ -24,13 +24,7 @@ from kvmha.policy.values.units import MIB
 from kvmha.record import Record
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt import BACKUP, LibvirtError, LibvirtUnreachable
-from kvmha.tools.libvirt.backup import (
-    GuestBackup,
-    JobRequest,
-    RunningDisk,
-    scratch_path,
-    socket_path,
-)
+from kvmha.tools.libvirt.backup import GuestBackup, JobRequest, RunningDisk, scratch_path, socket_path
 from kvmha.tools.nbd import nbd_export
 from kvmha.tools.qemu import qemu_process, scratch_images
 
@@ -115,29 +109,19 @@ def check_running_view(
 ) -> tuple[GuestBackup, str, tuple[RunningDisk, ...], bool]:
     """Check and plan a view; return libvirt, the guest's folder, its disks, and whether an old job is to be ended."""
     libvirt = GuestBackup(host, uri, lambda: LONGEST)
-    folder = _find_folder(host, guest)
+    # libvirt gives each running guest a folder; it takes the job's socket and scratch files.
+    folder = os.path.dirname(qemu_process.monitor_path(host, guest))
+    if not folder:
+        raise ViewInterruptedError(guest.name, "does not run on this node")
     has_old_job = _has_old_job(libvirt, guest, folder)
-    disks = _find_disks(libvirt, guest, without)
+    disks = tuple(disk for disk in libvirt.running_disks(guest) if disk.target not in without)
+    if not disks:
+        raise ViewError(guest.name, "has no disk to back up")
     # The scratch files of an old job take room that the backup would get back.
     if not has_old_job and not _list_old_scratch(folder):
         _Watch(host, uri, guest, folder, disks, reserve).check_room()
     definition_files(host, libvirt, guest)
     return libvirt, folder, disks, has_old_job
-
-
-def _find_folder(host: Host, guest: GuestIdentity) -> str:
-    """Return the folder that libvirt gives a running guest, for the job's socket and scratch files."""
-    folder = os.path.dirname(qemu_process.monitor_path(host, guest))
-    if not folder:
-        raise ViewInterruptedError(guest.name, "does not run on this node")
-    return folder
-
-
-def _find_disks(libvirt: GuestBackup, guest: GuestIdentity, without: tuple[str, ...]) -> tuple[RunningDisk, ...]:
-    disks = tuple(disk for disk in libvirt.running_disks(guest) if disk.target not in without)
-    if not disks:
-        raise ViewError(guest.name, "has no disk to back up")
-    return disks
 
 
 def end_dead_jobs(host: Host) -> None:

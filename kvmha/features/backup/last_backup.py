@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import functools
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.actions.backup_store import cluster_records
 from kvmha.actions.backup_store.catalog import find_backups
@@ -28,7 +27,7 @@ from kvmha.features.backup import manual_run, node_work, run, schedule
 from kvmha.features.backup.backup_job import URI
 from kvmha.features.backup.leaving_guest import SHUTTING_DOWN as SHUTTING_DOWN
 from kvmha.features.backup.leaving_guest import LeavingGuest
-from kvmha.features.backup.schedule import BackupOutcome
+from kvmha.features.backup.schedule import BackupOutcome, MakeBackup
 from kvmha.host import Host
 from kvmha.host.interruption import Interruptible
 from kvmha.nodes import calls, lock, own_name
@@ -47,9 +46,6 @@ from kvmha.remedy import about, advise, with_remedy, without_subject
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.pacemaker import cib, node_clocks
 from kvmha.tools.pacemaker.cib import Document, Element, kept_stopped, move_constraint, node_status
-
-if TYPE_CHECKING:
-    from kvmha.features.backup.schedule import MakeBackup
 
 WAIT_LIMIT_S = 1800.0
 """For another backup of the node to end, and for the cluster to stop a guest and what needs it."""
@@ -129,16 +125,16 @@ def check_last(host: Host, guest: str) -> str:
     unfinished.refuse(document, "site switch", guest)
     is_left = kept_stopped.is_at_other_site(root, guest)
     obstacles = {
-        "not managed by the cluster (end its maintenance first": resource.nodes and not resource.is_managed,
-        "is being moved by kvmha migrate or drain (wait for the end of that": (
+        "not managed by the cluster (end its maintenance first)": resource.nodes and not resource.is_managed,
+        "is being moved by kvmha migrate or drain (wait for the end of that)": (
             move_constraint.moving_until(root, guest) > node_clocks.read_latest(host)
         ),
-        "its memory is saved at each stop, and backups do not include saved memory (remove its parameter snapshot": (
+        "its memory is saved at each stop, and backups do not include saved memory (remove its parameter snapshot)": (
             live_cluster.find_params(document, guest).get("snapshot")
         ),
     }
     for obstacle in filter(obstacles.get, obstacles):
-        raise UserError(about(guest, f"{obstacle})"))
+        raise UserError(about(guest, obstacle))
     return resource.nodes[0] if is_left and resource.nodes else _choose_node(host, snapshot, guest)
 
 

@@ -160,7 +160,8 @@ class Maintenance:
 
     def _copy_offsite(self, known: ClusterBackups, watch: Callable[[], object]) -> None:
         """Copy what the second repository lacks; it is made for the first copy, and never again."""
-        source, offsite = (open_repository(self.host, known.settings, is_offsite=is_it) for is_it in (False, True))
+        source = open_repository(self.host, known.settings)
+        offsite = open_repository(self.host, known.settings, is_offsite=True)
         try:
             copy_backups(source, offsite, watch)
         except RepositoryMissingError:

@@ -18,7 +18,7 @@ from kvmha.actions.backup_store.stored_pieces import read_files
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_data.guest_files import find_firmware_error
 from kvmha.actions.sandbox.copy_group import BOOT_LIMIT, PROOF, CopyGroup, GuestCopy, name_copy, plan_copy, room_error
-from kvmha.actions.sandbox.copy_watch import CopyWatch, ProofInterruptedError, ProofWatch
+from kvmha.actions.sandbox.copy_watch import ProofInterruptedError, ProofWatch
 from kvmha.features.backup import node_work
 from kvmha.host import CommandError, Host
 from kvmha.policy.backups.backup_plan import BackupSettings
@@ -66,10 +66,17 @@ def prove_backup(
     with ProofWatch(host, guest, name_copy(guest, PROOF)) as watch:
         restic = open_repository(host, settings)
         backup = choose_backup(Catalog(host, restic, guest), guest)
-        record = ProofRecord(at=host.wall_clock(), id=backup.id, state=UNKNOWN)
+        proof = record = ProofRecord(at=host.wall_clock(), id=backup.id, state=UNKNOWN)
         try:
             stored, copy = _prepare(host, restic, backup, probe)
-            proof = _boot(host, restic, backup, stored, copy, watch, limit_s) if proceed() else record
+            if proceed():
+                watch.check()
+                with CopyGroup(host, [copy], watch.check) as group:
+                    disks = served_disks(
+                        host, restic, backup, stored, copy.sockets, owner=group.owner, has_labels=group.has_labels
+                    )
+                    group.keep(disks)
+                    proof = dict(group.boot(limit_s))[copy.guest]
         except _UnusableBackupError as error:
             proof = record.replace(state=FAILED, said=str(error))
         except CommandError:
@@ -79,23 +86,6 @@ def prove_backup(
         if not proof.has_passed:
             watch.check()
         return proof.replace(at=record.at)
-
-
-def _boot(
-    host: Host,
-    restic: Restic,
-    backup: Backup,
-    stored: Mapping[str, StoredFile],
-    copy: GuestCopy,
-    watch: CopyWatch,
-    limit_s: float,
-) -> ProofRecord:
-    watch.check()
-    with CopyGroup(host, [copy], watch.check) as group:
-        group.keep(
-            served_disks(host, restic, backup, stored, copy.sockets, owner=group.owner, has_labels=group.has_labels)
-        )
-        return dict(group.boot(limit_s))[copy.guest]
 
 
 def _prepare(host: Host, restic: Restic, backup: Backup, probe: str) -> tuple[Mapping[str, StoredFile], GuestCopy]:

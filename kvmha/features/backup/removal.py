@@ -93,7 +93,7 @@ def _read_pulled_of_node(host: Host) -> Mapping[str, Sequence[str]]:
 def choose_all_old(
     host: Host, catalog: Catalog, settings: BackupSettings, guests: Sequence[str], pulled: Mapping[str, Sequence[str]]
 ) -> tuple[Backup, ...]:
-    """Return the same of these guests, and of those that are pulled from another site, but what their replicas need.
+    """Return the old backups of these guests, and of the pulled ones, except for those that site replicas need.
 
     Call ``read_pulled`` after the catalog is read: a backup that replaces a replica's is then the newest, or named.
     """

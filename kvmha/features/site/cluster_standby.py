@@ -292,8 +292,7 @@ class ClusterStandby(Standby):
                 self._has_repository = False
                 self.report(f"{self.backup.repository}: no guest is backed up until it answers: {error}")
         if cluster_records.read_known(host).backups.get(guest, BackupRecord()).at < backup.at:
-            record = BackupRecord(at=backup.at, id=backup.id, is_frozen=backup.is_frozen)
-            cluster_records.record_backup(host, guest, record)
+            cluster_records.record_backup(host, guest, backup.make_record())
 
     def prepare_start(self, replica: Replica, stored: StoredGuest) -> None:
         """Make the checks of the addition, which ask all nodes and the scheduler. What fails is left to ``start``."""

@@ -15,7 +15,6 @@ from kvmha.features.site.home_cluster import HomeCluster
 from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.pull_round import CURRENT, FAILED, LEFT, UPDATED, PullOutcome, PullResult
 from kvmha.nodes.lock import HeldError
-from kvmha.policy.backups.backup_records import BackupRecord
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.cluster.claims import READ
 from kvmha.policy.sites import site_pull
@@ -110,8 +109,7 @@ def _copy(cluster: HomeCluster, taken: Taken, there: Sequence[Backup], *, is_rea
         if all(each.at <= newest.at for each in copies):
             differences.refuse_full_repository(own, newest.bytes_stored or 0)
             copy = differences.copy_backup(host, pull.open_other(host, cluster.settings), own, newest, say=cluster.say)
-            record = BackupRecord(at=copy.at, id=copy.id, node=cluster.here, is_frozen=copy.is_frozen)
-            cluster_records.record_backup(host, guest.guest, record)
+            cluster_records.record_backup(host, guest.guest, copy.make_record(cluster.here))
             result = UPDATED
             message = f"its newest backup at {cluster.standby} is here now, as {copy.id}"
         copy_at = newest.at

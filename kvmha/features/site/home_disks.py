@@ -19,7 +19,6 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.site import arrival, last_changes, pull
 from kvmha.features.site.disk_writes import read_stamp
-from kvmha.policy.backups.backup_records import BackupRecord
 from kvmha.policy.backups.disk_stamps import DOUBT, SAME, UNSEEN, WRITTEN, judge_stamp
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.sites.site_messages import HomeGuest
@@ -277,8 +276,7 @@ class HomeDisks:
                     differences.write_differences(host, own, new, target, disk, change, say=self.say, blocks=blocks)
         for note in stored_disks.restore_firmware(host, guest, plan.firmware):
             self.say(f"{guest}: {note}")
-        record = BackupRecord(at=new.at, id=new.id, node=self._home.here, is_frozen=new.is_frozen)
-        cluster_records.record_backup(host, guest, record)
+        cluster_records.record_backup(host, guest, new.make_record(self._home.here))
 
 
 def find_at(backups: Iterable[Backup], at: float) -> Backup | None:

@@ -16,10 +16,10 @@ from kvmha.policy.values.formats import format_age
 from kvmha.policy.values.units import DAY_S
 from kvmha.record import Record
 
+# The tasks, by the field of the record that has when each was done.
 COPY = "copied_at"
 PRUNE = "pruned_at"
 PRUNE_OFFSITE = "offsite_pruned_at"
-# The tasks, by the field of the record that has when each was done.
 VERIFY = "verified_at"
 VERIFY_OFFSITE = "offsite_verified_at"
 

@@ -65,6 +65,10 @@ class Backup(Record):
     pulled_at: float = 0.0
     """When it came from another site's repository, by this site's clock. That is its place, and its age to keep."""
 
+    def make_record(self, node: str = "") -> BackupRecord:
+        """Return the cluster's record of it, as the last backup of its guest."""
+        return BackupRecord(at=self.at, id=self.id, node=node, is_frozen=self.is_frozen)
+
 
 def choose_outdated(
     backups: Sequence[Backup],
