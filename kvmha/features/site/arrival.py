@@ -11,7 +11,8 @@ from kvmha.actions.command_frame.frame import step_environment
 from kvmha.actions.guest_config.guest_store import START_TIMEOUT_S
 from kvmha.errors import UserError, without_unchanged
 from kvmha.features.site.link import SiteError
-from kvmha.host import CommandError, Host, system_log
+from kvmha.features.site.standby import log
+from kvmha.host import CommandError, Host
 from kvmha.policy.cluster.secret_names import hide_addresses
 from kvmha.policy.sites.site import SiteSettings
 from kvmha.policy.sites.site_messages import Arrival
@@ -28,11 +29,6 @@ HOOK_TIMEOUT_S = 60.0
 
 POLL_S = 0.5
 PROBE_TIMEOUT_S = 10.0
-
-
-def log(guest: str, text: str) -> None:
-    """Write a step of a switch to the system's log."""
-    system_log.write("kvmha", text, fields={"EVENT": "site", "GUEST": guest})
 
 
 def describe_failure(guest: str, error: Exception) -> Arrival:
@@ -83,7 +79,7 @@ def wait_for_arrival(
         node = wait_for_start(guest)
     except (CommandError, UserError) as error:
         return Arrival(guest=guest, error=str(error))
-    log(guest, f"{guest}: started at {site} by a switch ({reason})")
+    log(guest, f"started at {site} by a switch ({reason})")
     say(f"{guest}: runs at {site} on {node}" + (f"; waiting for {hide_addresses(probe)}" if probe else ""))
     arrival = Arrival(guest=guest, node=node)
     if settings.hook:
@@ -92,8 +88,9 @@ def wait_for_arrival(
         try:
             host.run(settings.hook, env=environment | step_environment(), timeout=HOOK_TIMEOUT_S)
         except (CommandError, OSError) as error:
-            arrival = arrival.replace(hook_error=f"{guest}: site.hook has failed at {site}: {error}")
-            log(guest, arrival.hook_error)
+            failure = f"site.hook has failed at {site}: {error}"
+            arrival = arrival.replace(hook_error=f"{guest}: {failure}")
+            log(guest, failure)
     problem = ""
     if probe:
         for _ in host.poll(wait_s, POLL_S):

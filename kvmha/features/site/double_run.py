@@ -85,7 +85,7 @@ def find_at_home(guests: Iterable[HomeGuest], replica: Replica) -> HomeGuest | N
 
 
 def query_home(standby: Standby) -> None:
-    """Record the same by asking, for a home that cannot log in here; and how far its copies are.
+    """Ask the home, which may be unable to log in here, and record which guests it runs too, and how far it has copied.
 
     Silence changes nothing. Raises UserError, CommandError.
     """

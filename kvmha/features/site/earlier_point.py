@@ -16,7 +16,7 @@ from kvmha.actions.backup_store.stored_guest import StoredGuest, parse_stored_gu
 from kvmha.errors import UserError
 from kvmha.features.site import pull, replica_checks, replica_files
 from kvmha.features.site.pull_disks import DiskUpdate
-from kvmha.features.site.standby import Standby
+from kvmha.features.site.standby import Standby, log
 from kvmha.host import CommandError
 from kvmha.host.dates import format_local
 from kvmha.policy.backups.disk_stamps import SAME, UNSEEN, WRITTEN
@@ -232,7 +232,7 @@ class EarlierPoints:
                 opened = standby.open_disk(disk)
                 stored_disks.restore_disk(standby.host, self.own, backup, target, opened, say=standby.report)
             replica_checks.record_disks(standby, replica)
-        pull.log(guest, f"has gone back to backup {backup.id}")
+        log(guest, f"has gone back to backup {backup.id}")
         return standby.update(guest, is_at_point=True)
 
     def _stop(self, replica: Replica) -> Replica:

@@ -9,9 +9,9 @@ from collections.abc import Callable
 
 from kvmha.actions.command_frame.frame import operate
 from kvmha.errors import UserError
-from kvmha.features.site import pull, pull_disks, replica_files
+from kvmha.features.site import pull_disks, replica_files
 from kvmha.features.site.link import link_to_home, refuse_alive
-from kvmha.features.site.standby import Standby
+from kvmha.features.site.standby import Standby, log
 from kvmha.host import CommandError
 from kvmha.policy.cluster.claims import CHANGE, CONTROL
 from kvmha.policy.sites import site, site_switch
@@ -49,7 +49,7 @@ def _delete_replica(standby: Standby, guest: str) -> None:
         raise CommandError((f"{guest}:",), "not all disks of its site replica could be deleted (run the command again)")
     standby.forget(guest)
     replica_files.synchronize(standby)
-    pull.log(guest, "its site replica is deleted by kvmha site forget")
+    log(guest, "its site replica is deleted by kvmha site forget")
 
 
 def keep_guest(
@@ -105,7 +105,7 @@ def _let_stay(standby: Standby, replica: Replica, *, is_lost: bool) -> None:
         return state.replace(replicas=replicas, moved={**state.moved, guest: record})
 
     standby.change_state(change)
-    pull.log(guest, f"stays at {standby.name} for good, by kvmha site forget")
+    log(guest, f"stays at {standby.name} for good, by kvmha site forget")
 
 
 def forget_moved(standby: Standby, guest: str, *, is_dry_run: bool) -> None:

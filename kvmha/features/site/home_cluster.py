@@ -21,6 +21,7 @@ from kvmha.features.backup import last_backup
 from kvmha.features.site import arrival
 from kvmha.features.site.guest_claim import claim_guest
 from kvmha.features.site.home_disks import find_at
+from kvmha.features.site.standby import log
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.cluster.claims import ClaimKind
@@ -225,7 +226,7 @@ class HomeCluster:
         for target in last_backup.list_left_out(self.host, self.backup, guest):
             self.say(f"{guest}: {target} is not in its backups (backup.without), and stays at {self.name} as it is")
         backup = last_backup.leave(self.host, guest, self.note, self.say, sends_changes=self.sends_changes)
-        arrival.log(guest, f"{guest}: kept stopped for {self.standby}; its disks are those of backup {backup.id}")
+        log(guest, f"kept stopped for {self.standby}; its disks are those of backup {backup.id}")
         return backup.at
 
     def continue_backups(self, guest: str) -> None:

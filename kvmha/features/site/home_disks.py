@@ -96,17 +96,13 @@ class HomeDisks:
                     + f", with {format_bytes(size)} at least"
                 )
                 raise UserError(about(guest, f"has no disk {target} at {self.name}"), remedy)
+            remedy = f"at {self.standby}, remove the disk from the guest, or from its backups"
             if target in self._home.backup.of_guest(guest).without:
-                remedy = f"at {self.standby}, remove the disk from the guest, or from its backups"
-                raise UserError(
-                    about(guest, f"{target} would overwrite a disk that no backup of {self.name} has"), remedy
-                )
+                problem = f"{target} would overwrite a disk that no backup of {self.name} has"
+                raise UserError(about(guest, problem), remedy)
             if disks[target].is_shareable:
-                remedy = f"at {self.standby}, remove the disk from the guest, or from its backups"
-                raise UserError(
-                    about(guest, f"{target} cannot be overwritten at {self.name}: other guests may write to it there"),
-                    remedy,
-                )
+                problem = f"{target} cannot be overwritten at {self.name}: other guests may write to it there"
+                raise UserError(about(guest, problem), remedy)
 
     def _find_disks(self, guest: str, sizes: Mapping[str, int]) -> tuple[overwritten_disks.GuestDisk, ...]:
         self._refuse_other_disks(guest, sizes)

@@ -14,7 +14,8 @@ from kvmha.errors import UserError
 from kvmha.features.site import arrival, busy_replicas, pull, replica_checks, switch
 from kvmha.features.site.earlier_point import EarlierPoints
 from kvmha.features.site.link import Link, refuse_alive
-from kvmha.features.site.standby import Standby
+from kvmha.features.site.pull_disks import FAILURES
+from kvmha.features.site.standby import Standby, log
 from kvmha.host import CommandError
 from kvmha.nodes import parallel
 from kvmha.policy.sites import site, site_switch
@@ -43,11 +44,11 @@ class LossEstimate(Record):
 class LostSwitch:
     """One switch, before and after a person has confirmed it. Methods raise UserError, CommandError."""
 
-    def __init__(self, standby: Standby, link: Link, names: Sequence[str], points: EarlierPoints | None = None) -> None:
+    def __init__(self, standby: Standby, link: Link, names: Sequence[str], points: EarlierPoints) -> None:
         """Choose these guests, or without names all, if the home is silent."""
         self._standby = standby
         self._link = link
-        self._points = points or EarlierPoints(standby)
+        self._points = points
         self._stored: dict[str, StoredGuest] = {}
         self._errors: dict[str, str] = {}
         self._guests = []
@@ -80,31 +81,33 @@ class LostSwitch:
         """Hold the replicas, whatever works on them, and bring them as far as they can be."""
         standby = self._standby
         with busy_replicas.seize(standby, self._guests):
-            still_at_home = [guest for guest in self._guests if switch.is_at_home(standby, standby.find(guest))]
-            has_repository = bool(still_at_home) and not self._points.is_given and self._is_home_repository_up()
-            deadline = standby.host.now() + LAST_PULLS_S
-            if has_repository:
-                for guest in still_at_home:
-                    if standby.host.now() >= deadline:
-                        standby.report(
-                            f"{guest}: no time is left for a last pull, so its site replica is used as it is "
-                            "(kvmha site pull has no time limit)"
-                        )
-                        continue
-                    try:
-                        standby.report(
-                            f"{guest}: the repository of {self._link.other} still answers, so the newest "
-                            "backup is pulled first"
-                        )
-                        pull.pull_guest(standby, guest, deadline=deadline)
-                    except (UserError, CommandError, OSError) as error:
-                        standby.report(f"{guest}: its last pull has failed: {error}")
-                        if standby.host.now() < deadline and not self._is_home_repository_up():
-                            break
+            still_at_home = [guest for guest in self._guests if standby.is_at_home(standby.find(guest))]
+            if still_at_home and not self._points.is_given and self._is_home_repository_up():
+                self._pull_last(still_at_home)
             for guest in self._guests:
                 with self._collect_error(guest):
                     replica_checks.verify_after_loss(standby, pull.finish_update(standby, standby.find(guest)))
             yield
+
+    def _pull_last(self, guests: Sequence[str]) -> None:
+        standby = self._standby
+        deadline = standby.host.now() + LAST_PULLS_S
+        for guest in guests:
+            if standby.host.now() >= deadline:
+                standby.report(
+                    f"{guest}: no time is left for a last pull, so its site replica is used as it is "
+                    "(kvmha site pull has no time limit)"
+                )
+                continue
+            try:
+                standby.report(
+                    f"{guest}: the repository of {self._link.other} still answers, so the newest backup is pulled first"
+                )
+                pull.pull_guest(standby, guest, deadline=deadline)
+            except FAILURES as error:
+                standby.report(f"{guest}: its last pull has failed: {error}")
+                if standby.host.now() < deadline and not self._is_home_repository_up():
+                    break
 
     @contextlib.contextmanager
     def _collect_error(self, guest: str) -> Iterator[None]:
@@ -146,7 +149,7 @@ class LostSwitch:
 
     def _may_have_run_at_home(self, replica: Replica) -> bool:
         """Tell whether the home may have run a guest since the backup that its replica has."""
-        return replica.stage in GIVEN_UP or switch.is_at_home(self._standby, replica)
+        return replica.stage in GIVEN_UP or self._standby.is_at_home(replica)
 
     def _check(self, replica: Replica) -> None:
         standby = self._standby
@@ -197,7 +200,7 @@ class LostSwitch:
                 switched_at=since,
                 stage=STARTED if is_released else "",
             )
-            arrival.log(guest, f"{guest}: taken by {standby.name}, as {self._link.other} was declared lost")
+            log(guest, f"taken by {standby.name}, as {self._link.other} was declared lost")
         elif replica.state != TAKEN:
             replica = standby.update(guest, state=TAKEN, stage=STARTED if replica.state == TAKING else replica.stage)
         replica = self._points.go_back(replica)

@@ -17,8 +17,8 @@ from kvmha.actions.pools import encryption
 from kvmha.errors import UserError
 from kvmha.features.site import pull_disks, replica_checks, replica_files
 from kvmha.features.site.pull_disks import FAILURES, DiskUpdate, UpdateError
-from kvmha.features.site.standby import Standby
-from kvmha.host import Host, system_log
+from kvmha.features.site.standby import Standby, log
+from kvmha.host import Host
 from kvmha.policy.backups.backup_plan import BackupSettings
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.sites import site_pull
@@ -123,11 +123,6 @@ def _refuse_guest(standby: Standby, replica: Replica) -> None:
         raise UserError(
             about(replica.guest, f"not pulled: {standby.name} already has a guest with the same UUID {replica.uuid}")
         )
-
-
-def log(guest: str, text: str) -> None:
-    """Write what has become of a replica to the system's log."""
-    system_log.write("kvmha", f"{guest}: {text}", fields={"EVENT": "site", "GUEST": guest})
 
 
 class Puller:

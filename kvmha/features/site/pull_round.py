@@ -16,7 +16,7 @@ from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError, no_such
 from kvmha.features.site import pull, replica_checks, replica_files
 from kvmha.features.site.pull_disks import FAILURES
-from kvmha.features.site.standby import Standby
+from kvmha.features.site.standby import Standby, log
 from kvmha.host import CommandError
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.sites import site_pull
@@ -225,7 +225,7 @@ class PullRound:
 
             standby.change_state(change)
         standby.report(f"{old}: renamed to {new}, as at {standby.settings.of}")
-        pull.log(new, f"its site replica was that of {old}")
+        log(new, f"its site replica was that of {old}")
 
     def _list_guests(self, state: SiteState) -> list[str]:
         """Return first the replicas, the oldest first: a first pull may take days.
@@ -250,10 +250,6 @@ class PullRound:
             site_pull.format_uuid(last[0]) == each.uuid and last[0].at <= each.at if last else each.guest == guest
             for each in state.moved.values()
         )
-
-    def _is_pulled(self, replica: Replica) -> bool:
-        """Tell whether a guest may run at its home: it does after a switch whose shutdown has failed."""
-        return replica.state == REPLICA or (replica.state == TAKING and not self._standby.is_guest(replica))
 
     def _list_refused(self, state: SiteState) -> Iterator[PullOutcome]:
         """Yield what is wrong with backups of which no guest's outcome tells."""
@@ -299,7 +295,7 @@ class PullRound:
         replica = standby.read_state().replicas.get(guest)
         if replica is None and self._has_moved(standby.read_state(), guest):
             return PullOutcome(guest=guest, result=LEFT, message=f"left alone: it is a guest of {standby.name}")
-        if replica is not None and not self._is_pulled(replica):
+        if replica is not None and not standby.is_at_home(replica):
             return PullOutcome(
                 guest=guest,
                 result=LEFT,
@@ -310,7 +306,7 @@ class PullRound:
                 if self._host.now() - puller.refreshed_at > STALE_S:
                     puller.refresh()
                 known = standby.read_state().replicas.get(guest)
-                if known is not None and not self._is_pulled(known):
+                if known is not None and not standby.is_at_home(known):
                     return PullOutcome(guest=guest, result=LEFT, message="left alone: a switch has begun")
                 if standby.settings.guests and guest not in standby.settings.guests:
                     raise UserError(

@@ -62,14 +62,13 @@ class _Member(Record):
 
 
 def rehearse(
-    standby: Standby, names: Sequence[str], points: EarlierPoints | None = None, *, is_dry_run: bool = False
+    standby: Standby, names: Sequence[str], points: EarlierPoints, *, is_dry_run: bool = False
 ) -> list[RehearsedGuest]:
     """Rehearse these replicas, or all, and record what came of each; return them in the order of their start.
 
     Raises UserError before anything is started; CommandError if the rehearsal says nothing about the replicas.
     """
     remedy = "the rehearsal has no result; the site replicas are unchanged"
-    points = points or EarlierPoints(standby)
     with operate(standby.host, "site rehearse", remedy=remedy, is_dry_run=is_dry_run) as operation:
         chosen = _choose(standby, names, points)
         is_real = operation.proceed(by_transaction=True)

@@ -15,8 +15,7 @@ from kvmha.actions.backup_store.repository import open_repository
 from kvmha.errors import UserError
 from kvmha.features.site.disk_writes import read_peer_stamp
 from kvmha.features.site.pull_disks import FAILURES, DiskUpdate
-from kvmha.features.site.standby import Standby
-from kvmha.host import system_log
+from kvmha.features.site.standby import Standby, log
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.backups import disk_stamps
 from kvmha.policy.backups.disk_stamps import DOUBT, SAME, UNSEEN, WRITTEN
@@ -43,13 +42,13 @@ def check(standby: Standby, replica: Replica) -> Replica:
 
 
 def verify(standby: Standby, replica: Replica) -> Replica:
-    """Do the same unless its disks prove that they are unchanged: before a switch stops the guest at home."""
+    """Compare and mend a replica unless its disks prove that they are unchanged: before a switch stops the guest."""
     replica = _compare_unless(standby, replica, (SAME,))
     return compare_due(standby, replica) if _is_overdue(standby, replica) else replica
 
 
 def verify_after_loss(standby: Standby, replica: Replica) -> Replica:
-    """Do the same while the guest is down. Raises UserError only for disks that were written to, and are not mended.
+    """Compare and mend a replica whose guest is down. Raises UserError only for written disks that are not mended.
 
     Disks without a write are read only as far as their comparison is overdue. Of a device whose count of writes is
     gone with a node or its boot, samples are read too: all of it would take hours, for the minutes since a pull.
@@ -211,6 +210,6 @@ def _mend(standby: Standby, own: Restic, replica: Replica, backup: Backup, targe
         for each, disk in sorted(disks.items()):
             stored_disks.restore_disk(host, own, backup, each, disk, say=standby.report)
     standby.report(f"{guest}: its site replica is repaired")
-    system_log.write("kvmha", f"{guest}: its site replica is repaired", fields={"EVENT": "site", "GUEST": guest})
+    log(guest, "its site replica is repaired")
     stamps = standby.read_stamps(replica)
     return standby.update(guest, marks=stamps, damage="", mended_at=now, compared_at=now, part_compared_at=now)

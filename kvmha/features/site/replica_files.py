@@ -35,8 +35,7 @@ def keep(standby: Standby, backup: Backup, files: Mapping[str, bytes], *, is_spr
     with contextlib.suppress(*FAILURES):
         nodes = _Nodes(standby)
         packed = _pack(backup, files)
-        keepers = nodes.online if is_spread else nodes.online[:1]
-        for node in keepers:
+        for node in nodes.online if is_spread else [nodes.here]:
             with contextlib.suppress(*FAILURES):
                 nodes.write(node, backup.id, packed)
 
@@ -143,15 +142,8 @@ class _Nodes:
             self._host.make_private_folder(SITE_REPLICAS.path)
             self._host.write(_find_path(backup_id), packed, mode=0o600)
         else:
-            self._run(
-                node,
-                "sh",
-                "-c",
-                WRITE,
-                SITE_REPLICAS.path,
-                _find_path(backup_id),
-                given=base64.b64encode(packed).decode(),
-            )
+            given = base64.b64encode(packed).decode()
+            self._run(node, "sh", "-c", WRITE, SITE_REPLICAS.path, _find_path(backup_id), given=given)
 
     def remove(self, node: str, names: Collection[str]) -> None:
         paths = [f"{SITE_REPLICAS.path}/{name}" for name in sorted(names)]

@@ -14,18 +14,23 @@ from kvmha.actions.backup_store.stored_guest import StoredGuest
 from kvmha.errors import no_such
 from kvmha.features.site.disk_writes import read_stamp
 from kvmha.features.site.guest_claim import claim_guest
-from kvmha.host import Host
+from kvmha.host import Host, system_log
 from kvmha.policy.backups import disk_stamps
 from kvmha.policy.backups.backup_plan import BackupSettings
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.cluster.claims import READ, ClaimKind
-from kvmha.policy.sites.site import Replica, ReplicaDisk, SiteSettings, SiteState
+from kvmha.policy.sites.site import REPLICA, TAKING, Replica, ReplicaDisk, SiteSettings, SiteState
 from kvmha.policy.sites.site_switch import DiskStamp
 from kvmha.tools.domain.disks import Disk
 from kvmha.tools.restic import Restic
 
 if TYPE_CHECKING:
     from kvmha.record import FieldOf
+
+
+def log(guest: str, text: str) -> None:
+    """Write a step of a pull or a switch to the system's log, at either site."""
+    system_log.write("kvmha", f"{guest}: {text}", fields={"EVENT": "site", "GUEST": guest})
 
 
 class Standby(abc.ABC):
@@ -189,6 +194,10 @@ class Standby(abc.ABC):
     def is_guest(self, replica: Replica) -> bool:
         """Tell whether ``start`` has made it a guest here, running or not. If not, its disks are as they were."""
         return bool(self.read_definition(replica))
+
+    def is_at_home(self, replica: Replica) -> bool:
+        """Tell whether a guest's data have yet to come from its home: also after a switch whose shutdown has failed."""
+        return replica.state == REPLICA or (replica.state == TAKING and not self.is_guest(replica))
 
     @abc.abstractmethod
     def read_definition(self, replica: Replica) -> str:

@@ -38,7 +38,7 @@ def choose_replicas(standby: Standby, names: Sequence[str]) -> list[Replica]:
     return [replicas[name] for name in dict.fromkeys(names) or sorted(replicas)]
 
 
-def query_home_guests(standby: Standby, link: Link) -> tuple[HomeGuest, ...]:
+def query_home_guests(link: Link) -> tuple[HomeGuest, ...]:
     """Return the guests of the home. Raises UserError if it does not answer, or its clock is wrong."""
     reply, (least, most) = link.open(GUESTS)
     if least > CLOCK_AHEAD_S or most < -CLOCK_AHEAD_S:
@@ -63,11 +63,6 @@ def read_complete_backup(standby: Standby, replica: Replica) -> StoredGuest:
             advise(f"kvmha site pull {replica.guest}", "makes one", condition=format_pull_condition(replica)),
         )
     return pull.read_stored(standby, replica)
-
-
-def is_at_home(standby: Standby, replica: Replica) -> bool:
-    """Tell whether a guest's data have yet to come from its home."""
-    return replica.state == REPLICA or (replica.state == TAKING and not standby.is_guest(replica))
 
 
 def _refuse_given_up(replica: Replica) -> None:
@@ -111,16 +106,15 @@ def _check_leave(link: Link, replica: Replica) -> HomeGuest:
     raise SiteError(about(replica.guest, f"{link.other} reports nothing about this guest"))
 
 
-def check_switch(standby: Standby, link: Link, names: Sequence[str], points: EarlierPoints | None = None) -> list[str]:
+def check_switch(standby: Standby, link: Link, names: Sequence[str], points: EarlierPoints) -> list[str]:
     """Return the guests to switch, in their order; without names all, the unimportant ones first.
 
     Reports what would be left behind. Raises UserError with all that is against any of them.
     """
     say = standby.report
     replicas = choose_replicas(standby, names)
-    points = points or EarlierPoints(standby)
-    still_at_home = {replica.guest for replica in replicas if is_at_home(standby, replica)}
-    guests = query_home_guests(standby, link) if still_at_home else ()
+    still_at_home = {replica.guest for replica in replicas if standby.is_at_home(replica)}
+    guests = query_home_guests(link) if still_at_home else ()
     errors = list(filter(None, [arrival.find_hook_error(standby.host, standby.settings)]))
     chosen = {}
     if not names:
@@ -185,16 +179,13 @@ def record_failure(standby: Standby, guest: str) -> Iterator[Replica]:
         raise
 
 
-def switch_guest(
-    standby: Standby, link: Link, guest: str, *, wait_s: float, points: EarlierPoints | None = None
-) -> Arrival:
+def switch_guest(standby: Standby, link: Link, guest: str, *, wait_s: float, points: EarlierPoints) -> Arrival:
     """Move a guest to this site, or complete that. Raises UserError, CommandError."""
     with hold(standby, guest), record_failure(standby, guest) as replica:
         stopped_at = None
         _refuse_given_up(replica)
-        points = points or EarlierPoints(standby)
         replica = points.record(replica)
-        if was_at_home := is_at_home(standby, replica):
+        if was_at_home := standby.is_at_home(replica):
             replica, stopped_at = _take_from_home(standby, link, replica, points)
         with advise_on_failure(guest, link.other):
             if replica.state == RETURNING:

@@ -35,7 +35,7 @@ def find_standby(host: Host, report: Callable[[str], None]) -> Standby | None:
 
 
 def open_standby(host: Host, report: Callable[[str], None]) -> Standby:
-    """Return the same. Raises UserError also if this is no standby."""
+    """Return this site. Raises UserError unless it stands by for another, and CommandError."""
     standby = find_standby(host, report)
     if standby is not None:
         return standby

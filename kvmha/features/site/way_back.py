@@ -55,7 +55,7 @@ def check_back(
     for replica in (each for each in replicas if names and each.state == REPLICA):
         standby.report(f"{replica.guest}: is at {link.other} already")
     replicas = [replica for replica in replicas if replica.state != REPLICA]
-    guests = switch.query_home_guests(standby, link) if replicas else ()
+    guests = switch.query_home_guests(link) if replicas else ()
     for replica in replicas:
         try:
             if replica.stage in GIVEN_UP and not standby.is_active(replica):

@@ -199,8 +199,13 @@ def format_slow_line(state: SiteState) -> str:
     line_rate = state.pull.line_rate
     if not 0 < line_rate < change_rate:
         return ""
-    changes, carries = (format_bytes(round(rate * 3600)) for rate in (change_rate, line_rate))
-    return f"the link is too slow: the guests change {changes} an hour, and the link carries {carries} an hour"
+    changes, carries = map(format_rate, (change_rate, line_rate))
+    return f"the link is too slow: the guests change {changes}, and the link carries {carries}"
+
+
+def format_rate(rate: float) -> str:
+    """Return bytes per second as what they come to in an hour."""
+    return f"{format_bytes(round(rate * 3600))} an hour"
 
 
 def age_s(replica: Replica, pull: Pull, now: float) -> float:

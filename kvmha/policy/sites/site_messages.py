@@ -20,12 +20,12 @@ FORMAT = 1
 TAKEN_GUESTS = "taken"
 """The only question that a standby answers."""
 
+# What a home is asked: see site.home. By the last, one of its nodes passes on what the standby has taken.
 CLOCK = "clock"
 GUESTS = "guests"
 CHECK_LEAVE = "check-leave"
 BACK_UP = "back-up"
 LEAVE = "leave"
-# What a home is asked: see site.home. By the last, one of its nodes passes on what the standby has taken.
 CHECK_RETURN = "check-return"
 WRITE = "write"
 RESUME = "resume"

@@ -12,10 +12,10 @@ from kvmha.policy.backups import backup_plan, backup_records, backup_upkeep, dis
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
 from kvmha.policy.protection.records import Level
 from kvmha.policy.sites import site, site_switch
-from kvmha.policy.sites.site import REPLICA, RETURNING, TAKEN, TAKING, Rehearsal, format_loss
+from kvmha.policy.sites.site import REPLICA, RETURNING, TAKEN, TAKING, Rehearsal, format_loss, format_rate
 from kvmha.policy.sites.site_switch import Absence, Watch
 from kvmha.policy.values import units
-from kvmha.policy.values.formats import format_age, format_bytes, format_count
+from kvmha.policy.values.formats import format_age, format_count
 from kvmha.policy.values.units import DAY_S
 from kvmha.record import Record
 from kvmha.remedy import advise, join, with_condition, with_remedy
@@ -407,11 +407,6 @@ def _find_problems(status: ReplicaStatus, pull: Pull) -> Iterator[tuple[Level, s
         yield BAD, f"its rehearsal failed: {status.rehearsal.said or 'it did not start'}"
     elif status.is_rehearsal_overdue:
         yield REDUCED, with_remedy("its rehearsal is overdue", "run " + advise(f"kvmha site rehearse {guest}"))
-
-
-def format_rate(rate: float) -> str:
-    """Return bytes per second as what they come to in an hour."""
-    return f"{format_bytes(round(rate * 3600))} an hour"
 
 
 def format_rehearsal(replica: ReplicaStatus) -> str:

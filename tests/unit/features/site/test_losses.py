@@ -35,7 +35,7 @@ def home(mocker):
         "kvmha.actions.guest_data.live_cluster.read_definition",
     ):
         mocker.patch(name, return_value=xml)
-    for name in ("LiveCluster", "arrival.log", "open_repository"):
+    for name in ("LiveCluster", "open_repository"):
         mocker.patch(f"kvmha.features.site.home_disks.{name}")
     mocker.patch("kvmha.cluster.state.live.cib")
     mocker.patch.object(home_cluster, "own_name", return_value="n1")
