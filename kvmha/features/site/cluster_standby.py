@@ -320,7 +320,7 @@ class ClusterStandby(Standby):
                 pools.edit(root, disk, guest=replica.guest)
             state = _read_records(cib.read_records(root))
             started = state.replicas[replica.guest].replace(state=TAKEN, stage=STARTED)
-            site_records.write(root, state.replace(replicas={**state.replicas, replica.guest: started}))
+            site_records.write(root, state.with_replica(started))
 
         planned = planned.replace(also=(hand_over,))
         subject = (planned.stored.xml, planned.fields, store.describe_load())

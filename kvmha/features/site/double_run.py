@@ -66,7 +66,7 @@ def _record(standby: Standby, seen: Replica, **changes: FieldOf[Replica]) -> Non
         if old is None or (old.turn, old.state, old.stage) != (seen.turn, seen.state, seen.stage):
             return state
         is_news = old.replace(**changes).is_twice and not old.is_twice
-        return state.replace(replicas={**state.replicas, guest: old.replace(**changes)})
+        return state.with_replica(old.replace(**changes))
 
     if seen.replace(**changes) == seen:
         return

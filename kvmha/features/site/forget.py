@@ -47,7 +47,7 @@ def _delete_replica(standby: Standby, guest: str) -> None:
     replica = standby.update(guest, backup="", at=0.0, next_backup="", disks={}, old_disks=unused)
     if pull_disks.give_up(standby, replica).old_disks:
         raise CommandError((f"{guest}:",), "not all disks of its site replica could be deleted (run the command again)")
-    standby.forget(guest)
+    standby.change_state(lambda state: state.without_replica(guest))
     replica_files.synchronize(standby)
     log(guest, "its site replica is deleted by kvmha site forget")
 
@@ -99,12 +99,7 @@ def _let_stay(standby: Standby, replica: Replica, *, is_lost: bool) -> None:
     guest = replica.guest
     now = standby.host.wall_clock()
     record = Replica(guest=guest, uuid=replica.uuid, state=TAKEN, turn=replica.turn, at=now, is_after_loss=is_lost)
-
-    def change(state: SiteState) -> SiteState:
-        replicas = {name: each for name, each in state.replicas.items() if name != guest}
-        return state.replace(replicas=replicas, moved={**state.moved, guest: record})
-
-    standby.change_state(change)
+    standby.change_state(lambda state: state.without_replica(guest).replace(moved={**state.moved, guest: record}))
     log(guest, f"stays at {standby.name} for good, by kvmha site forget")
 
 

@@ -77,11 +77,8 @@ def copy_backups(cluster: HomeCluster, operation: Operation, guests: Sequence[Ho
         try:
             with cluster.hold("site pull", name, READ, is_background=True):
                 result, message = _copy(cluster, name_guest(guest), backups, is_real=is_real)
-        except HeldError as error:
-            result = LEFT
-            message = str(error)
         except FAILURES as error:
-            result = FAILED
+            result = LEFT if isinstance(error, HeldError) else FAILED
             message = str(error)
         yield PullOutcome(guest=name, result=result, message=without_subject(name, message))
 

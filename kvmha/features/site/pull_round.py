@@ -218,12 +218,7 @@ class PullRound:
             for backup in catalog.find_backups(own, old):
                 if backup.id == replica.backup:
                     differences.follow_rename(own, backup, new)
-
-            def change(state: SiteState) -> SiteState:
-                others = {name: each for name, each in state.replicas.items() if name != old}
-                return state.replace(replicas={**others, new: replica.replace(guest=new)})
-
-            standby.change_state(change)
+            standby.change_state(lambda state: state.without_replica(old).with_replica(replica.replace(guest=new)))
         standby.report(f"{old}: renamed to {new}, as at {standby.settings.of}")
         log(new, f"its site replica was that of {old}")
 
@@ -344,7 +339,7 @@ class PullRound:
         guest = before.guest
         now = self._host.wall_clock()
         if is_new:
-            standby.add(before)
+            standby.change_state(lambda state: state.with_replica(before))
         if name := self._find_new_name(before):
             self._update(before, removed_at=0.0, **self._describe(name))
             replica_checks.compare_due(standby, pull.finish_update(standby, standby.find(guest)))

@@ -64,17 +64,9 @@ class Standby(abc.ABC):
             raise no_such("replica", guest, sorted(replicas))
         return replicas[guest]
 
-    def add(self, replica: Replica) -> None:
-        """Write a whole record."""
-        self.change_state(lambda state: state.replace(replicas={**state.replicas, replica.guest: replica}))
-
     def update(self, guest: str, **changes: FieldOf[Replica]) -> Replica:
         """Change fields of a guest's record, and return it."""
-
-        def change(state: SiteState) -> SiteState:
-            return state.replace(replicas={**state.replicas, guest: state.replicas[guest].replace(**changes)})
-
-        self.change_state(change)
+        self.change_state(lambda state: state.with_replica(state.replicas[guest].replace(**changes)))
         return self.find(guest)
 
     def update_moved(self, guest: str, **changes: FieldOf[Replica]) -> None:
@@ -83,14 +75,6 @@ class Standby(abc.ABC):
         def change(state: SiteState) -> SiteState:
             moved = {name: each.replace(**changes) if name == guest else each for name, each in state.moved.items()}
             return state.replace(moved=moved)
-
-        self.change_state(change)
-
-    def forget(self, guest: str) -> None:
-        """Remove a guest's record, after its disks."""
-
-        def change(state: SiteState) -> SiteState:
-            return state.replace(replicas={name: each for name, each in state.replicas.items() if name != guest})
 
         self.change_state(change)
 

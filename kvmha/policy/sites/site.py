@@ -171,6 +171,14 @@ class SiteState(Record):
     """The guests that stay here for good, without their disks: ``at`` is since when, and ``is_after_loss`` says that
     their home has not removed them."""
 
+    def with_replica(self, replica: Replica) -> SiteState:
+        """Return the state with this record for its guest."""
+        return self.replace(replicas={**self.replicas, replica.guest: replica})
+
+    def without_replica(self, guest: str) -> SiteState:
+        """Return the state without a guest's replica."""
+        return self.replace(replicas={name: each for name, each in self.replicas.items() if name != guest})
+
 
 def list_disk_names(state: SiteState) -> set[str]:
     """Return the names of the disks of all replicas."""
