@@ -10,12 +10,10 @@ from kvmha.actions.admission import definition as definitions
 from kvmha.actions.admission.author import Author
 from kvmha.actions.admission.definition import Definition
 from kvmha.actions.guest_config import guest_fields, live_description, open_disks, resource_change
-from kvmha.cluster.description import primary_role, stored_description
+from kvmha.cluster.description import primary_role, render, stored_description
 from kvmha.cluster.description.configuration.resources import allowed_lock_s
 from kvmha.cluster.description.fields import ClusterDescription, Guest
-from kvmha.cluster.description.fields.resources import GUEST
 from kvmha.cluster.description.guest_sizes import can_migrate, drbd_resource
-from kvmha.cluster.description.yaml_reader import defaults
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError, no_such
 from kvmha.firmware.paths import parse_paths
@@ -24,7 +22,7 @@ from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.locks import guest_lock_s
 from kvmha.tools.domain import graphics_passwords
-from kvmha.tools.pacemaker import guest_definitions
+from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Cib, Document, Element, Resource, editor, stopped_backups, target_role
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
@@ -63,6 +61,11 @@ class GuestChange(Record):
     def resource(self) -> resource_change.ResourceChange:
         """What changes in the guest's resource and constraints."""
         return resource_change.ResourceChange(self.name, self.before, self.after)
+
+    def render_params(self) -> Mapping[str, str]:
+        """Return the parameters that a new guest's resource gets; they say how other nodes' libvirt is reached."""
+        rendered = cib.parse(render.render_guests(self.after))
+        return rendered.effective(find_guest(rendered, self.name)).params
 
     def apply(self, root: Element) -> str:
         """Make the change in a configuration; return which fields could not be stored and why, or nothing.
@@ -109,6 +112,20 @@ def read_definitions(root: Element) -> dict[str, StoredDefinition]:
         raise UserError(f"the guests' definitions: {error}") from None
 
 
+def make_revision(
+    xml: str, passwords: Mapping[str, str], previous: StoredDefinition | None, author: Author
+) -> StoredDefinition:
+    """Return the revision that follows ``previous``, or a guest's first."""
+    return StoredDefinition(
+        xml=xml,
+        passwords=passwords,
+        revision=1 if previous is None else previous.revision + 1,
+        changed_at=author.at,
+        changed_by=author.name,
+        changed_on=author.node,
+    )
+
+
 def plan_addition(
     host: Host,
     document: Document,
@@ -140,7 +157,7 @@ def plan_addition(
         )
         raise UserError(about(name, "exists already, with a different definition"), remedy)
     complete = describe_cluster(host, live, described, name, assignments)
-    own = _find_guest(complete, name) or Guest(**{**defaults(GUEST), "name": name})
+    own = _find_guest(complete, name) or live_description.make_guest(name)
     if not has_resource:
         own = own.replace(memory=own.memory or new.memory_mib, vcpu=own.vcpu or new.vcpus)
     change = _plan(host, live, complete, own, new, previous, assignments, source=source, author=author)
@@ -222,8 +239,7 @@ def describe_cluster(
     host: Host, live: Cib, described: ClusterDescription | None, name: str, assignments: Collection[str] = ()
 ) -> ClusterDescription:
     """Return the cluster before a change of these fields of a guest, which has the disks that it is tied to."""
-    base = live_description.describe(host, live) if described is None else described
-    complete = live_description.with_live_disks(live_description.with_live_guests(base, live), live)
+    complete = live_description.complete(host, live, described)
     own = _find_guest(complete, name)
     places = guest_fields.assigned_places(assignments)
     if own is not None and live.resource(name) is not None:
@@ -296,16 +312,8 @@ def _plan(
         still_open = open_disks.find_open(host, resource, leaving, description.drbd) if resource else set()
         guest = guest.replace(disks=(*disks, *sorted(still_open)))
     stored = previous
-    if previous is None or (previous.xml, dict(previous.passwords)) != (text, passwords):
-        stored = guest_definitions.StoredDefinition(
-            xml=text,
-            passwords=passwords,
-            revision=1 if previous is None else previous.revision + 1,
-            changed_at=author.at,
-            changed_by=author.name,
-            changed_on=author.node,
-        )
-    assert stored is not None
+    if stored is None or (stored.xml, dict(stored.passwords)) != (text, passwords):
+        stored = make_revision(text, passwords, previous, author)
     return GuestChange(
         definition=new,
         stored=stored,

@@ -8,7 +8,7 @@ from __future__ import annotations
 import secrets
 import uuid
 
-from kvmha.actions.guest_config.change import read_definitions
+from kvmha.actions.guest_config.change import make_revision, read_definitions
 from kvmha.actions.guest_config.guest_store import ChangeOptions
 from kvmha.actions.guest_data.live_cluster import find_params, read_definition
 from kvmha.cluster.state.live import LiveCluster
@@ -26,7 +26,6 @@ def renew(host: Host, guest: str, options: ChangeOptions) -> None:
     if not old:
         return
     genid = str(uuid.UUID(bytes=secrets.token_bytes(16), version=4))
-    author = options.author
 
     def record(root: Element) -> None:
         own_properties.put(root, GENIDS, old.lower(), genid)
@@ -34,13 +33,8 @@ def renew(host: Host, guest: str, options: ChangeOptions) -> None:
     def edit(root: Element) -> None:
         stored = read_definitions(root)
         kept = stored[params["domain"]]
-        stored[params["domain"]] = kept.replace(
-            xml=moved_definition.with_genid(kept.xml, genid),
-            revision=kept.revision + 1,
-            changed_at=author.at,
-            changed_by=author.name,
-            changed_on=author.node,
-        )
+        xml = moved_definition.with_genid(kept.xml, genid)
+        stored[params["domain"]] = make_revision(xml, kept.passwords, kept, options.author)
         guest_definitions.write(root, stored)
 
     # A user's own definition stays as it is.

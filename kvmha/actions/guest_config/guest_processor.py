@@ -6,13 +6,11 @@ import contextlib
 from collections.abc import Mapping, Sequence
 
 from kvmha.actions.admission import libvirt_access
-from kvmha.actions.guest_config import change, guest_fields
+from kvmha.actions.guest_config import change, guest_fields, live_description
 from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.guest_config.machine_fields import not_valid
 from kvmha.cluster.description.configuration.resources import guest_params
 from kvmha.cluster.description.fields import ClusterDescription, Guest, NewGuests
-from kvmha.cluster.description.fields.resources import GUEST
-from kvmha.cluster.description.yaml_reader import defaults
 from kvmha.cluster.state import node_processors
 from kvmha.errors import UserError
 from kvmha.host import CommandError
@@ -82,7 +80,7 @@ def _describe_placed(store: GuestStore, name: str, fields: Sequence[str]) -> tup
     cluster = change.describe_cluster(store.host, store.live.records, store.described, name)
     known = next((guest for guest in cluster.guests if guest.name == name), None)
     placing = [field for field in fields if field.partition("=")[0].partition(".")[0] in ("nodes", "options")]
-    return cluster, guest_fields.parse_guest(cluster, known or Guest(**{**defaults(GUEST), "name": name}), placing)
+    return cluster, guest_fields.parse_guest(cluster, known or live_description.make_guest(name), placing)
 
 
 class GuestNodes:

@@ -19,7 +19,7 @@ from kvmha.actions.admission import (
 from kvmha.actions.admission.author import Author
 from kvmha.actions.command_frame import guest_watch
 from kvmha.actions.command_frame.frame import SAME_COMMAND, Operation, operate
-from kvmha.actions.guest_config import old_configurations
+from kvmha.actions.guest_config import change, old_configurations
 from kvmha.actions.guest_config.change import GuestChange, find_guest, read_definitions
 from kvmha.actions.guest_config.old_configurations import History
 from kvmha.cluster.description import description_text, primary_role
@@ -97,6 +97,28 @@ class GuestStore:
         guests = [(each, status.resource(each.id)) for each in live.primitives() if each.agent in GUEST_AGENTS]
         nodes = [node.replace(attributes={}) for node in status.nodes]
         return guests, nodes, live.nodes, read_definitions(self.live.root)
+
+    def plan_addition(self, xml: str, fields: Collection[str], *, source: str) -> GuestChange:
+        """Return ``change.plan_addition`` for this cluster and author. Raises UserError."""
+        return change.plan_addition(
+            self.host, self.live.document, self.described, xml, fields, source=source, author=self.options.author
+        )
+
+    def plan_update(
+        self, name: str, xml: str, *, source: str, fields: Collection[str] = (), released: Collection[str] | None = None
+    ) -> GuestChange:
+        """Return ``change.plan_update`` for this cluster and author. Raises UserError."""
+        return change.plan_update(
+            self.host,
+            self.live.document,
+            self.described,
+            name,
+            xml,
+            source=source,
+            author=self.options.author,
+            assignments=fields,
+            released=released,
+        )
 
     def check(
         self,
@@ -206,7 +228,7 @@ class GuestStore:
 
     def history(self, name: str) -> History:
         """Return the earlier definitions of a guest, from all nodes."""
-        return open_history(self.live, name, self.options.warn)
+        return History(self.live, name, self.options.warn)
 
     def _find_objections(
         self, planned: GuestChange, after: Document, future_files: Collection[str], is_admitted: bool
@@ -234,7 +256,7 @@ class GuestStore:
             yield from safety.find_refused_options(self.host, (planned.guest,), before.records, after.records)
             yield from self.find_node_objections(planned, after, future_files)
         if planned.resource.differences and not is_admitted:
-            yield from self.find_capacity_objections(planned, after, future_files)
+            yield from self.find_capacity_objections(name, after, future_files)
         yield from safety.find_disturbed(self.host, name, before.text, after.text)
 
     def list_running(self, planned: GuestChange) -> list[str]:
@@ -280,20 +302,18 @@ class GuestStore:
             planned=future_files if planned.previous else (),
         )
 
-    def find_capacity_objections(
-        self, planned: GuestChange, after: Document, future_files: Collection[str]
-    ) -> Iterable[str]:
+    def find_capacity_objections(self, name: str, after: Document, future_files: Collection[str]) -> Iterable[str]:
         """Return where a change would leave a guest without a node, now or after the loss of one."""
-        change = room_check.ConfigurationChange(
+        planned = room_check.ConfigurationChange(
             before=self.live.text,
             after=after.text,
-            subject=f"{self.options.command} {planned.name}",
+            subject=f"{self.options.command} {name}",
             is_overridden=self.options.is_overridden,
             is_dry_run=self.options.is_dry_run,
             future_files=tuple(future_files),
             needs_place=self.needs_place,
         )
-        return room_check.find_objections(self.host, change)
+        return room_check.find_objections(self.host, planned)
 
 
 @contextlib.contextmanager
@@ -325,8 +345,3 @@ def read_description(host: Host, live: Document) -> tuple[ClusterDescription | N
         return described, unread
     applied, problems = cluster_source.read_applied_description(live.records)
     return applied, (*unread, *problems)
-
-
-def open_history(live: LiveCluster, name: str, warn: Callable[[str], None]) -> History:
-    """Return the earlier definitions of a guest, also of one that was removed; ``warn`` gets the silent nodes."""
-    return History(live.host, old_configurations.find_uris(live, name), warn)

@@ -38,8 +38,9 @@ def with_live_guests(description: ClusterDescription, live: Cib) -> ClusterDescr
     return description.replace(guests=(*description.guests, *others))
 
 
-def with_live_disks(description: ClusterDescription, live: Cib) -> ClusterDescription:
-    """Return a description in which the guests that leave out ``disks`` have those that they are tied to."""
+def complete(host: Host, live: Cib, described: ClusterDescription | None) -> ClusterDescription:
+    """Return the description, or the running cluster, with all guests; one without ``disks`` gets its live ties."""
+    description = with_live_guests(describe(host, live) if described is None else described, live)
     tied = {guest.name: guest.disks for guest in list_guests(live)}
     guests = (guest.replace(disks=guest.disks or tied.get(guest.name, ())) for guest in description.guests)
     return description.replace(guests=tuple(guests))
@@ -120,30 +121,31 @@ def list_guests(live: Cib) -> Iterator[Guest]:
             yield _guest(live, resource, ties.get(resource.id, ()))
 
 
+def make_guest(name: str) -> Guest:
+    """Return a guest of which cluster.yaml says only the name."""
+    return Guest(**{**defaults(GUEST), "name": name})
+
+
 def _guest(live: Cib, resource: Resource, disks: tuple[str, ...]) -> Guest:
     """Return what the configuration says of a guest, where cluster.yaml would say the same."""
     name = resource.id
     fields = read_fields(live, resource)
     allowed = tuple(node.name for node in live.nodes if node.name not in fields.banned)
     options = {"domain": resource.params["domain"]} if resource.params.get("domain", name) != name else {}
-    return Guest(
-        **{
-            **defaults(GUEST),
-            "name": name,
-            "config": resource.params.get("config"),
-            "memory": fields.memory,
-            "vcpu": fields.vcpu,
-            "priority": fields.priority,
-            "prefers": None if fields.prefers in fields.banned else fields.prefers,
-            "nodes": allowed if fields.banned else (),
-            "apart_from": fields.apart_from,
-            "never_with": fields.never_with,
-            "after": fields.after,
-            "disks": disks,
-            "migrate": fields.migrate,
-            "lock_time": _infer_lock_time(live, name, disks, fields.after),
-            "options": options,
-        }
+    return make_guest(name).replace(
+        config=resource.params.get("config"),
+        memory=fields.memory,
+        vcpu=fields.vcpu,
+        priority=fields.priority,
+        prefers=None if fields.prefers in fields.banned else fields.prefers,
+        nodes=allowed if fields.banned else (),
+        apart_from=fields.apart_from,
+        never_with=fields.never_with,
+        after=fields.after,
+        disks=disks,
+        migrate=fields.migrate,
+        lock_time=_infer_lock_time(live, name, disks, fields.after),
+        options=options,
     )
 
 

@@ -6,14 +6,11 @@ import functools
 from collections.abc import Mapping, Sequence
 
 from kvmha.actions.admission import libvirt_access
-from kvmha.actions.guest_config import change
 from kvmha.actions.guest_config.guest_store import GuestStore
-from kvmha.cluster.description import render
 from kvmha.tools import libvirt
 from kvmha.tools.domain import hyperv, new_machine, parse_tree, sizes
 from kvmha.tools.domain.disks import parse_disks
 from kvmha.tools.libvirt.capabilities import Capabilities, Offer
-from kvmha.tools.pacemaker import cib
 
 TIMEOUT_S = 30.0
 
@@ -42,11 +39,8 @@ def _query_offers(store: GuestStore, name: str, xml: str, fields: Sequence[str])
     """Return the offers of the nodes that may run the guest; warn of those that give none."""
     host = store.host
     bare = new_machine.with_storage(xml, dict.fromkeys(disk.target for disk in parse_disks(xml)))
-    planned = change.plan_addition(
-        host, store.live.document, store.described, bare, fields, source=name, author=store.options.author
-    )
-    rendered = cib.parse(render.render_guests(planned.after))
-    params = rendered.effective(change.find_guest(rendered, planned.name)).params
+    planned = store.plan_addition(bare, fields, source=name)
+    params = planned.render_params()
 
     def query(uri: str) -> Offer:
         libvirt.import_binding()

@@ -47,20 +47,19 @@ class OldConfiguration(Record):
 class History:
     """The earlier definitions of guests. A node that was off for a while lacks some, so all nodes are asked."""
 
-    def __init__(self, host: Host, uris: Mapping[str, str], warn: Callable[[str], object]) -> None:
-        """``uris`` say where the libvirt of the other nodes is reached; ``warn`` is told which does not answer."""
-        self._host = host
-        self._uris = uris
+    def __init__(self, live: LiveCluster, name: str, warn: Callable[[str], object]) -> None:
+        """Other nodes are reached as for this guest, or for any if it is gone; ``warn`` gets those that are silent."""
+        guests = [each for each in live.records.primitives() if each.agent in GUEST_AGENTS]
+        params = next((each.params for each in sorted(guests, key=lambda guest: guest.id != name)), {})
+        self._host = live.host
+        self._uris = {node: libvirt_uri(params, node) for node in live.list_online() if node != live.here}
         self._warn = warn
-        self._configurations: tuple[OldConfiguration, ...] | None = None
 
+    @functools.cached_property
     def configurations(self) -> tuple[OldConfiguration, ...]:
-        """Return the definitions in all old configurations that can be read, the newest first."""
-        if self._configurations is None:
-            texts = (*_read_own_files(self._host), *self._read_other_files(FOLDER, OLD_FILE))
-            known = filter(None, map(_parse, texts))
-            self._configurations = tuple(sorted(known, key=lambda old: old.version, reverse=True))
-        return self._configurations
+        """The definitions in all old configurations that can be read, the newest first."""
+        texts = (*_read_own_files(self._host), *self._read_other_files(FOLDER, OLD_FILE))
+        return tuple(sorted(filter(None, map(_parse, texts)), key=lambda old: old.version, reverse=True))
 
     def read_other_copies(self) -> list[definition_copies.NodeCopy]:
         """Return the other nodes' copies of the definitions."""
@@ -80,7 +79,7 @@ class History:
     def revisions(self, name: str, current: StoredDefinition | None) -> tuple[StoredDefinition, ...]:
         """Return all definitions that are known of a domain, each once, the newest first; also under earlier names."""
         uuid = parse_identity(current.xml.encode()).uuid if current else ""
-        known = list(filter(None, (_find_definition(old.definitions, name, uuid) for old in self.configurations())))
+        known = list(filter(None, (_find_definition(old.definitions, name, uuid) for old in self.configurations)))
         # By the order of the configurations: the clocks of the nodes may differ.
         by_change: dict[tuple[float, int], StoredDefinition] = {}
         for each in (*([current] if current else []), *known):
@@ -107,13 +106,6 @@ def _find_definition(definitions: Mapping[str, StoredDefinition], name: str, uui
     # Few have it anywhere in their text, and there are hundreds to parse.
     candidates = (each for each in definitions.values() if uuid and uuid in each.xml.lower())
     return next((each for each in candidates if parse_identity(each.xml.encode()).uuid == uuid), definitions.get(name))
-
-
-def find_uris(live: LiveCluster, name: str) -> dict[str, str]:
-    """Return where the libvirt of each other online node is reached: as for a guest, or for any if that is gone."""
-    guests = [each for each in live.records.primitives() if each.agent in GUEST_AGENTS]
-    params = next((each.params for each in sorted(guests, key=lambda guest: guest.id != name)), {})
-    return {node: libvirt_uri(params, node) for node in live.list_online() if node != live.here}
 
 
 def _read_own_files(host: Host) -> Iterator[bytes]:

@@ -69,6 +69,9 @@ def _digest(words: Iterable[str]) -> str:
 class PoolGuest:
     """One run of such a command. Its methods are called in their order here, within the guest's claim."""
 
+    keeps_identity = False
+    """Whether the guest has a UUID and MAC addresses already; else they follow from its first disk."""
+
     def __init__(
         self,
         operation: Operation,
@@ -86,7 +89,7 @@ class PoolGuest:
         self.name = name
         self._work = work
         self._arguments = sorted(arguments)
-        self._fields = fields
+        self.fields = fields
         self._requests: Sequence[DiskRequest] = ()
         self._filled = FILLED + _digest(self._arguments)
         self._source = self._digests = ""
@@ -216,12 +219,13 @@ class PoolGuest:
     def define(self, machine: str) -> str:
         """Return a definition with the guest's identity and disks; they are final after ``reserve``."""
         elements = {disk.target: self.pools.storage(disk.pool).make_element(disk) for disk in self.disks}
-        return new_machine.with_storage(new_machine.with_identity(machine, self._uuid(self.disks[0])), elements)
+        machine = machine if self.keeps_identity else new_machine.with_identity(machine, self._uuid(self.disks[0]))
+        return new_machine.with_storage(machine, elements)
 
     def check(self, machine: str, objections: Iterable[str] = ()) -> GuestChange:
         """Make the checks of an addition, with the nodes of the pools in the place of disks. Raises UserError."""
         xml = self._without_disks(self.define(machine))
-        planned = self._plan_addition(xml, self._fields)
+        planned = self.plan_addition(xml)
         allowed = planned.guest.nodes or tuple(node.name for node in planned.after.nodes)
         nodes = allowed
         for pool in dict.fromkeys(disk.pool for disk in self.disks):
@@ -233,10 +237,10 @@ class PoolGuest:
                     about(self.name, f"{field}: no access to pool {pool} there (expected {format_list(own, 'or')})")
                 )
         if nodes != allowed:
-            others = [field for field in self._fields if guest_fields.assigned_places([field]) != [("nodes",)]]
-            planned = self._plan_addition(xml, (*others, f"nodes={','.join(nodes)}"))
+            others = [field for field in self.fields if guest_fields.assigned_places([field]) != [("nodes",)]]
+            planned = self.store.plan_addition(xml, (*others, f"nodes={','.join(nodes)}"), source=self.name)
         self.store.check(planned, objections=objections)
-        self._admitted = (xml, self._fields, self.store.describe_load())
+        self._admitted = (xml, self.fields, self.store.describe_load())
         for disk in self.pools.find_unfinished(self.name, self._work):
             for user in conflicts.find_users(self.host, self.store.live.text, disk.source):
                 problem = f"{disk.source}, which an interrupted command has left, is a disk of {user} now"
@@ -246,11 +250,9 @@ class PoolGuest:
     def _without_disks(self, xml: str) -> str:
         return new_machine.with_storage(xml, dict.fromkeys(disk.target for disk in self.disks))
 
-    def _plan_addition(self, xml: str, fields: Sequence[str]) -> GuestChange:
-        store = self.store
-        return change.plan_addition(
-            self.host, store.live.document, store.described, xml, fields, source=self.name, author=self.options.author
-        )
+    def plan_addition(self, xml: str) -> GuestChange:
+        """Return what adding the guest with this definition changes. Raises UserError."""
+        return self.store.plan_addition(xml, self.fields, source=self.name)
 
     def report_disks(self) -> None:
         """Report the disks that are made, or would be."""
@@ -299,10 +301,12 @@ class PoolGuest:
 
     def mark_filled(self) -> None:
         """Note that the disks are ready: an installation by hand is not made twice because the addition fails."""
+        self._write_origin(self._filled, self.disks)
 
+    def _write_origin(self, origin: str, disks: Sequence[PoolDisk]) -> None:
         def edit(root: Element) -> None:
-            for disk in self.disks:
-                self.pools.edit(root, disk, origin=self._filled)
+            for disk in disks:
+                self.pools.edit(root, disk, origin=origin)
 
         self.store.live.edit(edit)
 
@@ -316,6 +320,6 @@ class PoolGuest:
                 self.pools.hand_over(root, disk)
                 self.pools.edit(root, disk, origin=new.origin, order=self._digests)
 
-        planned = self._plan_addition(xml, self._fields).replace(also=(hand_over, *also))
-        is_admitted = self._admitted == (self._without_disks(xml), self._fields, self.store.describe_load())
+        planned = self.plan_addition(xml).replace(also=(hand_over, *also))
+        is_admitted = self._admitted == (self._without_disks(xml), self.fields, self.store.describe_load())
         return add_planned(self.operation, self.store, planned, is_stopped=is_stopped, is_admitted=is_admitted)

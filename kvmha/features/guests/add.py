@@ -36,7 +36,6 @@ class Move(Record):
 
     guest: str
     result: Literal["changed", "unchanged"]
-    """changed or unchanged."""
     proof: Proof | None = None
     """None if nothing was changed."""
 
@@ -75,9 +74,7 @@ def add_guest(
             predicted = takeover.predict_takeover(store.live.document, taken) if operation.is_dry_run else None
             store.read(LiveCluster(host, predicted).require())
         xml, domain = (text, None) if is_file else _read_domain(source, host, store.live.document, resource)
-        planned = change.plan_addition(
-            host, store.live.document, store.described, xml, fields, source=source, author=options.author
-        )
+        planned = store.plan_addition(xml, fields, source=source)
         if domain is None and planned.definition.name in libvirt_autostart.autostarted_guests(host):
             raise UserError(definition.autostart_error(planned.definition.name, own_name(host)))
         runs = _find_processes(host, domain)
@@ -108,12 +105,11 @@ def _refuse_wanted(live: Document, resource: Resource) -> None:
 def _refuse_running(store: GuestStore, planned: GuestChange) -> None:
     """Raise UserError if --stopped would end a guest that runs: the cluster stops what it finds of a stopped one."""
     resource = store.live.records.resource(planned.name)
-    new = planned.definition
     if resource is not None:
         _refuse_wanted(store.live.document, resource)
     elif nodes := store.list_running(planned):
         remedy = advise(f"kvmha guest stop {planned.name}", condition="leave --stopped out, then run")
-        raise UserError(f"--stopped: {new.name} runs on {' and on '.join(nodes)}", remedy)
+        raise UserError(f"--stopped: {planned.definition.name} runs on {' and on '.join(nodes)}", remedy)
 
 
 def _take_over(operation: Operation, store: GuestStore, resource: Resource, planned: Takeover) -> Move:

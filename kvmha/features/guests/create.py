@@ -18,7 +18,6 @@ from kvmha.actions.guest_config.pool_guest import DiskRequest, PoolGuest, refuse
 from kvmha.actions.images import catalog
 from kvmha.actions.images.formats import DiskFile
 from kvmha.actions.pools import held_disks
-from kvmha.cluster.description import render
 from kvmha.cluster.state.guest_identity import effective_params
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.errors import UserError
@@ -138,7 +137,7 @@ class _Creation:
         described = live_description.with_live_guests(described, store.live.records)
         disk = new_disk.find_disk(host, new, described, store.live.text, is_overwritten=is_overwritten)
         machine = _make_fitting_machine(store, new, disk.source, disk.path, disk.image_format, is_file=disk.is_file)
-        planned = self._plan_addition(machine)
+        planned = store.plan_addition(machine, new.fields, source=new.name)
         objections = guest_processor.list_kvm_objections(store, new.name, machine)
         store.check(planned, objections=objections, future_files=() if disk.is_there else (disk.path,))
         self._plan_boot(planned)
@@ -166,7 +165,7 @@ class _Creation:
             unfinished.remove_note(host, new.name)
         held_disks.release([disk.resource])
         store.read()
-        planned = self._plan_addition(machine)
+        planned = store.plan_addition(machine, new.fields, source=new.name)
         is_admitted = store.describe_load() == load
         planned = planned.replace(also=self._require_media())
         addition = add_planned(operation, store, planned, is_stopped=self._is_added_stopped, is_admitted=is_admitted)
@@ -224,19 +223,6 @@ class _Creation:
                 guest.mark_filled()
         return guest.add(machine, is_stopped=self._is_added_stopped, also=self._require_media())
 
-    def _plan_addition(self, machine: str) -> GuestChange:
-        store = self._store
-        new = self.new
-        return change.plan_addition(
-            store.host,
-            store.live.document,
-            store.described,
-            machine,
-            new.fields,
-            source=new.name,
-            author=store.options.author,
-        )
-
     def _query_stamp(self) -> str:
         """Return a word that is another one once the image or the seed has changed; nothing if that is not known."""
         host = self._host
@@ -257,7 +243,7 @@ class _Creation:
         new = self.new
         if new.iso:
             nodes = store.live.list_online(planned.guest.nodes)
-            uris = installation.list_uris(self._host, _render_params(planned), nodes)
+            uris = installation.list_uris(self._host, planned.render_params(), nodes)
             self._unshared = install_media.list_unshared(self._host, new, uris)
             obstacle = install_media.find_obstacle(store, new, self._unshared) if self._unshared else ""
             self.is_installing = not obstacle
@@ -275,7 +261,6 @@ class _Creation:
             for field in self._unshared:
                 image = install_media.name_copy(name, field)
                 self._report(f"{name}: {getattr(self.new, field)} would be copied to all nodes, as the image {image}")
-        if self.is_installing:
             self._report(f"{name}: would be installed in the cluster, through its console")
         elif self._boots_outside:
             self._report(f"{name}: would boot once outside the cluster, until it powers itself off")
@@ -284,7 +269,7 @@ class _Creation:
         """Make the first boot, or all that an installation in the cluster needs; return the cluster's definition."""
         if self.is_installing:
             self.new = install_media.copy_files(self._store, self.new, self._unshared)
-            self._listen(_render_params(planned), planned.guest.nodes)
+            self._listen(planned.render_params(), planned.guest.nodes)
             return install_media.with_media(machine, self.new)
         if self._boots_outside:
             with_drivers = install_media.with_media(machine, self.new, has_installer=False)
@@ -309,12 +294,6 @@ class _Creation:
     def _require_media(self) -> tuple[Callable[[cib.Element], None], ...]:
         paths = (self.new.iso, self.new.drivers) if self.is_installing else ()
         return tuple(functools.partial(catalog.require, path) for path in paths)
-
-
-def _render_params(planned: GuestChange) -> Mapping[str, str]:
-    """Return the parameters that a new guest's resource gets; they say how the libvirt of other nodes is reached."""
-    rendered = cib.parse(render.render_guests(planned.after))
-    return rendered.effective(change.find_guest(rendered, planned.name)).params
 
 
 def _refuse_missing_programs(host: Host, new: NewGuest) -> None:
@@ -440,7 +419,7 @@ def _copy_firmware(store: GuestStore, planned: GuestChange, machine: str) -> Non
     files = find_local_paths(store.host, machine)
     if not files:
         return
-    peer_uri = functools.partial(libvirt_uri, _render_params(planned))
+    peer_uri = functools.partial(libvirt_uri, planned.render_params())
     firmware = GuestFirmware(host, name, parse_identity(machine.encode()).uuid, files, peer_uri=peer_uri)
     try:
         lacking = firmware.copy_own(is_trusted=True)

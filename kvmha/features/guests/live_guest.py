@@ -119,15 +119,7 @@ class LiveGuest:
 
     def store_devices(self, xml: str, objections: Collection[str] = (), *also: Callable[[CibElement], None]) -> bool:
         """Check and store a definition with other devices, and read the guest again; tell whether it has changed."""
-        planned = change.plan_update(
-            self.host,
-            self.live.document,
-            self.store.described,
-            self.name,
-            xml,
-            source=self.name,
-            author=self.options.author,
-        ).replace(also=also)
+        planned = self.store.plan_update(self.name, xml, source=self.name).replace(also=also)
         is_changed = self.store.check(planned, objections=[*objections, *self.find_saved_state()])
         if is_changed:
             self.store.report_definition(planned)

@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, Literal
 
-from kvmha.actions.admission import room_check, safety
+from kvmha.actions.admission import safety
 from kvmha.actions.command_frame import guest_watch, unfinished
 from kvmha.actions.command_frame.frame import Operation, UnfinishedError, operate
 from kvmha.actions.guest_config import failures, lost_configurations
@@ -171,15 +171,8 @@ class GuestPower:
         if not self._nodes:
             self._refuse_unmanaged()
         if not self._nodes and not self._is_wanted:
-            change = room_check.ConfigurationChange(
-                before=self._live.text,
-                after=after.text,
-                subject=f"{self._options.command} {name}",
-                is_overridden=self._options.is_overridden,
-                is_dry_run=self._options.is_dry_run,
-            )
             disturbed = safety.find_disturbed(host, name, self._live.text, after.text)
-            self._store.refuse((*room_check.find_objections(host, change), *disturbed))
+            self._store.refuse((*self._store.find_capacity_objections(name, after, ()), *disturbed))
         choose_disks = self._check_left_disks()
         failed = failures.list_failed(self._live, name)
         is_running = self._seen is not None and bool(self._nodes) and self._is_wanted and not self._seen.pending

@@ -155,8 +155,7 @@ def _remove_from_configuration(
         disk_records.remove(root, parse_identity(definitions[domain].xml.encode()).uuid)
         cib_definitions.write(root, {other: kept for other, kept in definitions.items() if other != domain})
     live = cib.read_records(root)
-    base = live_description.describe(host, live) if described is None else described
-    before = live_description.with_live_disks(live_description.with_live_guests(base, live), live)
+    before = live_description.complete(host, live, described)
     resource_change.ResourceChange(name, before, resource_change.without_guest(before, name)).apply(root)
     own_properties.put(root, FIRMWARE, name, "")
     own_properties.put(root, ANSWERED, name, "")

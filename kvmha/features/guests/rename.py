@@ -15,7 +15,7 @@ from typing import Protocol
 from kvmha.actions.admission import definition, node_objections, safety
 from kvmha.actions.command_frame import unfinished
 from kvmha.actions.guest_config import renamed_definition, resource_change
-from kvmha.actions.guest_config.change import find_guest, read_definitions
+from kvmha.actions.guest_config.change import find_guest, make_revision, read_definitions
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.state.guest_processes import libvirt_uri
@@ -197,7 +197,6 @@ def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) ->
     live = cib.read_records(root)
     params = find_guest(live, old).params
     stored = read_definitions(root)
-    author = store.options.author
     move_constraint.remove(root, old)
     resource_name.rename(root, old, new)
     resource_change.follow_start_orders(root, live, old)
@@ -205,13 +204,8 @@ def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) ->
         if new in stored or any(other.params.get("domain") == new for other in live.primitives()):
             raise UserError(about(old, f"the cluster has a domain {new} already (choose another name)"))
         kept = stored.pop(old)
-        stored[new] = kept.replace(
-            xml=renamed_definition.rename(store.host, kept.xml, new),
-            revision=kept.revision + 1,
-            changed_at=author.at,
-            changed_by=author.name,
-            changed_on=author.node,
-        )
+        xml = renamed_definition.rename(store.host, kept.xml, new)
+        stored[new] = make_revision(xml, kept.passwords, kept, store.options.author)
         cib_definitions.write(root, stored)
         editor.set_value(root, editor.require_element(root, new), "instance_attributes", "domain", new)
     for row in (FIRMWARE, ANSWERED, BACKUPS, PROOFS, UNDO_SNAPSHOTS):

@@ -13,7 +13,7 @@ from kvmha.actions.admission import definition as definitions
 from kvmha.actions.admission import libvirt_access
 from kvmha.actions.admission.author import Author
 from kvmha.actions.guest_config import libvirt_domains
-from kvmha.actions.guest_config.change import find_guest, read_definitions
+from kvmha.actions.guest_config.change import find_guest, make_revision, read_definitions
 from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, cannot_write
@@ -81,9 +81,7 @@ def plan_takeover(live: LiveCluster, resource: Resource, author: Author) -> Take
     return Takeover(
         swap=_validated(host, _swap(resource, {**params, "domain": new.name, "definition": "cluster"}, new)),
         domain=new.name,
-        stored=StoredDefinition(
-            xml=text, passwords=passwords, changed_at=author.at, changed_by=author.name, changed_on=author.node
-        ),
+        stored=make_revision(text, passwords, None, author),
         notes=notes,
     )
 

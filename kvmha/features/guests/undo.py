@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 
 from kvmha.actions.admission import conflicts
 from kvmha.actions.guest_config import change, old_configurations, renamed_definition
-from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests, open_history
+from kvmha.actions.guest_config.guest_store import ChangeOptions, claim_guests
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
@@ -38,7 +38,7 @@ def list_revisions(live: LiveCluster, name: str, warn: Callable[[str], None]) ->
     resource = live.records.resource(name)
     domain = name if resource is None else overview.domain_name(resource)
     kept = change.read_definitions(live.root).get(domain)
-    revisions = open_history(live, name, warn).revisions(domain, kept)
+    revisions = old_configurations.History(live, name, warn).revisions(domain, kept)
     if not revisions:
         change.read_kept_definition(live.document, name)
     return revisions
@@ -120,7 +120,7 @@ def _find_last_definitions(
     history: old_configurations.History, copies: Iterable[NodeCopy]
 ) -> dict[str, StoredDefinition]:
     """Return each domain's definition from the latest configuration that had one."""
-    seen = [(old.version, *item) for old in history.configurations() for item in old.definitions.items()]
+    seen = [(old.version, *item) for old in history.configurations for item in old.definitions.items()]
     copied = [(each.seen_in, name, each.stored) for copy in copies for name, each in copy.guests.items()]
     return {name: stored for _version, name, stored in sorted((*seen, *copied), key=lambda each: each[0])}
 

@@ -56,18 +56,8 @@ def store_definition(
     objections: Sequence[str] = (),
 ) -> Update:
     """Give a claimed guest this definition; messages call it ``source``. Raises UserError, CommandError."""
-    host = store.host
     reason = ""
-    planned = change.plan_update(
-        host,
-        store.live.document,
-        store.described,
-        name,
-        xml,
-        source=source,
-        author=store.options.author,
-        assignments=assignments,
-    )
+    planned = store.plan_update(name, xml, source=source, fields=assignments)
     is_changed = store.check(planned, objections=objections)
     if is_changed:
         store.report_definition(planned)
@@ -80,7 +70,7 @@ def store_definition(
             operation.end(bool(reason))
         else:
             _report_changes(planned, store.options)
-    return _query_update(host, name, is_changed=is_changed).replace(error=reason)
+    return _query_update(store.host, name, is_changed=is_changed).replace(error=reason)
 
 
 def _report_changes(planned: GuestChange, options: ChangeOptions) -> None:

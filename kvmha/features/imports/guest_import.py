@@ -127,7 +127,6 @@ class _Import:
         self._pool = values.get("pool", "")
         self._networks = parse_networks(self._name, values.get("network", ""))
         self.guest = ImportedGuest(operation, store, self._name, fields)
-        self._fields = fields
         self._converts = False
         self._files: Mapping[str, bytes] = {}
         self._stamp = self._xml = ""
@@ -179,7 +178,7 @@ class _Import:
         if source.machine.disks:
             guest.pools.storage(self._pool)
         self._define(self._choose_devices())
-        node_fit.refuse_lost_vlans(guest.store, self._machine, source.machine, self._fields)
+        node_fit.refuse_lost_vlans(guest.store, self._machine, source.machine, self.guest.fields)
         source.open_disks()
         self._stamp = source.query_stamp()
         self._contents = {drive.key: self._examine(drive.key) for drive in source.machine.disks}
@@ -249,12 +248,12 @@ class _Import:
         machine, kind = node_fit.with_machine_type(self._host, machine)
         xml = imported_definition.render(machine, kind)
         store = self.guest.store
-        self._nodes = self._nodes or guest_processor.GuestNodes(store, self._name, kind, self._fields)
+        self._nodes = self._nodes or guest_processor.GuestNodes(store, self._name, kind, self.guest.fields)
         xml, changed = fit_processor(self._nodes, machine, xml, self._processor, store.warn_once)
         snapshots = [f"the snapshot {name}" for name in machine.snapshots]
         self._machine = machine.with_notes(left_out=snapshots, changed=changed)
         xml = new_machine.with_panic_device(xml)
-        self._xml = node_offers.fit_to_nodes(store, self._name, xml, self._fields, is_windows=machine.is_windows)
+        self._xml = node_offers.fit_to_nodes(store, self._name, xml, self.guest.fields, is_windows=machine.is_windows)
 
     def _read_firmware(self) -> dict[str, bytes]:
         machine = self._machine

@@ -15,11 +15,9 @@ from collections.abc import Callable, Mapping, Sequence
 from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.command_frame.progress import Progress
 from kvmha.actions.guest_config.addition import Addition
-from kvmha.actions.guest_config.change import GuestChange
 from kvmha.actions.guest_config.guest_store import GuestStore
 from kvmha.actions.guest_config.pool_guest import DiskRequest, PoolGuest
 from kvmha.actions.images import examination
-from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.imports import source_disks
 from kvmha.features.imports.source_disks import SourceDisk
 from kvmha.host import CommandError, Host, ending_with_us
@@ -28,10 +26,8 @@ from kvmha.policy.imports.foreign_machine import printable
 from kvmha.policy.imports.vmware_devices import AS_IS, EMULATED, VIRTIO
 from kvmha.policy.values.formats import format_bytes
 from kvmha.storage import copier, layers
-from kvmha.tools.domain import new_machine
 from kvmha.tools.domain.disks import read_disk
 from kvmha.tools.guest_images import virt_v2v
-from kvmha.tools.pacemaker.cib import Element
 from kvmha.tools.qemu.qemu_block import BlockAccess
 
 WORK = "import"
@@ -45,19 +41,12 @@ RECORD_INTERVAL_S = 30.0
 class ImportedGuest(PoolGuest):
     """One run of an import."""
 
+    keeps_identity = True
+
     def __init__(self, operation: Operation, store: GuestStore, name: str, fields: Sequence[str]) -> None:
         super().__init__(operation, store, name, WORK, (), fields)
         self._sources: Mapping[str, SourceDisk] = {}
         self._prefix = ""
-
-    def define(self, machine: str) -> str:
-        """Return a definition with the guest's disks; it keeps its identity."""
-        elements = {disk.target: self.pools.storage(disk.pool).make_element(disk) for disk in self.disks}
-        return new_machine.with_storage(machine, elements)
-
-    def plan_addition(self, xml: str) -> GuestChange:
-        """Return what adding the guest with this definition changes."""
-        return self._plan_addition(xml, self._fields)
 
     def plan_copies(self, sources: Mapping[str, SourceDisk], stamp: str, pool: str, *, converts: bool) -> None:
         """Choose a disk for each source, by target; ``stamp`` is the state of these. Raises UserError, CommandError."""
@@ -158,11 +147,7 @@ class ImportedGuest(PoolGuest):
             raise CommandError((f"pool {pool}:",), f"{percent:.0f} % full, {problem}")
 
     def _record(self, step: str, *disks: PoolDisk) -> None:
-        def edit(root: Element) -> None:
-            for disk in disks:
-                self.pools.edit(root, disk, origin=self._prefix + step)
-
-        LiveCluster(self.host).edit(edit)
+        self._write_origin(self._prefix + step, disks)
         self.disks = tuple(self.pools.disks[disk.name] for disk in self.disks)
 
     def convert(self) -> None:

@@ -7,12 +7,9 @@ from typing import Final, Literal
 
 from kvmha.actions.backup_store.stored_guest import StoredGuest, read_priority, sort_for_arrival
 from kvmha.actions.command_frame.progress import Say
-from kvmha.actions.guest_config import guest_fields
+from kvmha.actions.guest_config import guest_fields, live_description
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore
 from kvmha.actions.pools.cluster_pools import ClusterPools
-from kvmha.cluster.description.fields import Guest
-from kvmha.cluster.description.fields.resources import GUEST
-from kvmha.cluster.description.yaml_reader import defaults
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.restore import guest_restore
@@ -64,7 +61,7 @@ class ClusterRestore:
         live = store.live.records
         storage = ClusterPools(store.live, store.described, options.report).storage(request.pool)
         storage.refuse_unready()
-        guest_fields.parse_guest(storage.described, Guest(**{**defaults(GUEST), "name": ALL}), request.fields)
+        guest_fields.parse_guest(storage.described, live_description.make_guest(ALL), request.fields)
         self.cluster = live.properties.get("cluster-name", "")
         tasks = backup_records.parse_upkeep(own_properties.read(live, BACKUPS))
         listed = repository.list_guests(tasks.first_at, storage.described)

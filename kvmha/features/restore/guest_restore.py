@@ -134,24 +134,13 @@ class _NewGuest(PoolGuest):
     def __init__(self, operation: Operation, store: GuestStore, stored: StoredGuest, request: RestoreRequest) -> None:
         self.stored = stored
         self.is_copy = bool(request.new_name)
+        self.keeps_identity = not self.is_copy
         # What a second guest is told decides about its UUID.
         own = (*request.fields, *map(":".join, request.networks.items())) if self.is_copy else ()
         backup = stored.backup
         arguments = (f"origin={backup.guest}", f"at={backup.at:.3f}", f"pool={request.pool}", *own)
         super().__init__(operation, store, request.new_name or backup.guest, WORK, arguments, ())
         self.set_source(f"the backup of {backup.guest}", f"{backup.at:.3f}")
-
-    def use_fields(self, fields: Sequence[str]) -> None:
-        self._fields = fields
-
-    def define(self, machine: str) -> str:
-        if self.is_copy:
-            return super().define(machine)
-        elements = {disk.target: self.pools.storage(disk.pool).make_element(disk) for disk in self.disks}
-        return new_machine.with_storage(machine, elements)
-
-    def plan_addition(self, xml: str) -> change.GuestChange:
-        return self._plan_addition(xml, self._fields)
 
     def find_restored(self, *, is_one_of_all: bool) -> Addition | None:
         """Return the guest if the cluster has it, and goes on from its backups. Raises UserError for another one."""
@@ -219,7 +208,7 @@ class _Restore:
         guest.plan(requests)
         adapted = self._adapt(requests, others)
         self._machine = new_machine.as_clone(adapted.xml, guest.name) if guest.is_copy else adapted.xml
-        guest.use_fields(self._choose_fields(adapted.fields, others))
+        guest.fields = self._choose_fields(adapted.fields, others)
         self._refuse_running(guest.check(self._machine))
         self._why_stopped = self._find_reason_to_stay_stopped()
         self._notes = (*adapted.notes, *self._describe_copy(), *filter(None, (self._why_stopped,)))

@@ -361,10 +361,8 @@ class _Trial(GuestStore):
 
     capacity_objections: tuple[str, ...] = ()
 
-    def find_capacity_objections(
-        self, planned: GuestChange, after: Document, future_files: Collection[str]
-    ) -> Iterable[str]:
-        self.capacity_objections = tuple(super().find_capacity_objections(planned, after, future_files))
+    def find_capacity_objections(self, name: str, after: Document, future_files: Collection[str]) -> Iterable[str]:
+        self.capacity_objections = tuple(super().find_capacity_objections(name, after, future_files))
         return ()
 
     def refuse(self, objections: Sequence[str]) -> None:

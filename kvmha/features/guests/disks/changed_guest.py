@@ -187,16 +187,7 @@ class GuestDisks(LiveGuest):
 
     def plan(self, xml: str, *also: Callable[[Element], None], released: Collection[str] = ()) -> GuestChange:
         """Return the change to a definition. The guest stays tied to all DRBD resources but the ``released`` ones."""
-        return change.plan_update(
-            self.host,
-            self.live.document,
-            self.store.described,
-            self.name,
-            xml,
-            source=self.name,
-            author=self.options.author,
-            released=released,
-        ).replace(also=also)
+        return self.store.plan_update(self.name, xml, source=self.name, released=released).replace(also=also)
 
     def check_planned(self, xml: str, disk: PoolDisk, objections: Collection[str]) -> None:
         """Check a definition before its new disk is made, and so without the constraints to that."""
