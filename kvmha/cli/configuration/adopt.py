@@ -6,11 +6,12 @@ import argparse
 
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.errors import UserError
-from kvmha.features.adopt import adopt_plan, adopt_steps, live_plan
+from kvmha.features.adopt import adopt_plan, live_plan
 from kvmha.features.adopt.adopt_plan import AdoptPlan, Swap
 from kvmha.features.adopt.adopt_steps import Proof
 from kvmha.features.adopt.run import run_adoption
 from kvmha.host import Host
+from kvmha.record import plain
 from kvmha.remedy import advise
 
 
@@ -67,7 +68,7 @@ def _swap_as_json(swap: Swap) -> dict[str, object]:
 def _print_proofs(proofs: tuple[Proof, ...], plan: AdoptPlan, report: ChangeReport) -> None:
     if report.is_json:
         swaps = {swap.resource: _swap_as_json(swap) for swap in plan.swaps}
-        results = [{**swaps[proof.resource], **adopt_steps.as_json(proof)} for proof in proofs]
+        results = [{**swaps[proof.resource], **plain(proof)} for proof in proofs]
         report.finish(direction=plan.direction, resources=results)
         return
     for proof in proofs:

@@ -12,7 +12,6 @@ from kvmha.cli.change_options import make_options
 from kvmha.cli.messages import check_confirmation
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
-from kvmha.features.adopt import adopt_steps
 from kvmha.features.guests import add, power, remove, run_states, take, undo, update_definition
 from kvmha.host import Host
 from kvmha.record import plain
@@ -44,15 +43,11 @@ def _add(args: argparse.Namespace, host: Host, options: ChangeOptions, report: C
         outcome = add.AddOutcome(move=add.return_definition(host, args.definition, args.config, options))
     else:
         outcome = add.add_guest(host, args.definition, args.fields, options, is_stopped=args.stopped)
-    return _print_outcome(outcome, report)
-
-
-def _print_outcome(outcome: add.AddOutcome, report: ChangeReport) -> int:
     move = outcome.move
     addition = outcome.addition
     result = plain(addition) if addition is not None else {}
     if move is not None:
-        proof = adopt_steps.as_json(move.proof) if move.proof is not None else {}
+        proof = plain(move.proof) if move.proof is not None else {}
         result = {**proof, **result, "guest": move.guest, "result": move.result}
         if move.result == "unchanged":
             _print_text(report, f"{move.guest}: unchanged")

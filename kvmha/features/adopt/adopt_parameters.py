@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 
 from kvmha.features.adopt.differences import SHELL_TRUE, name_differences
 from kvmha.ocf.spec import Param
@@ -78,10 +78,14 @@ def to_kvmha(
     ``clone`` are the meta attributes of the clone around it, None for none.
     """
     translator = _Translator(params)
-    TRANSLATORS_TO_KVMHA[agent](translator)
-    if agent == "ocf:heartbeat:IPaddr2" and clone is not None:
-        translator.refusals.append("clone not supported: FloatingIP is on one node at a time")
-    if agent == "ocf:linbit:drbd":
+    if agent == "ocf:heartbeat:VirtualDomain":
+        _guest_to_kvmha(translator)
+    elif agent == "ocf:heartbeat:IPaddr2":
+        _address_to_kvmha(translator)
+        if clone is not None:
+            translator.refusals.append("clone not supported: FloatingIP is on one node at a time")
+    else:
+        _replica_to_kvmha(translator)
         _check_replica_clone(translator, clone or {})
     for name in sorted(translator.params.keys() - parameter_names):
         translator.drop(name, "the agent has no such parameter")
@@ -103,7 +107,11 @@ def to_shell(
     """
     restored = restored or {}
     translator = _Translator({name: value for name, value in params.items() if name not in restored})
-    TRANSLATORS_TO_SHELL[agent](translator)
+    # DRBD's parameters mean the same in both agents.
+    if agent == f"ocf:kvmha:{GUEST}":
+        _guest_to_shell(translator)
+    elif agent == f"ocf:kvmha:{ADDRESS}" and translator.params.get("arp_count") == "0":
+        translator.drop("arp_count", "the shell agent refuses 0")
     for name in sorted(translator.params.keys() - parameter_names):
         translator.drop(name, "the shell agent has no such parameter")
     translator.params.update({name: value for name, value in restored.items() if value is not None})
@@ -310,24 +318,3 @@ def _guest_to_shell(translator: _Translator) -> None:
         reason = "the shell agent promotes no disk, so the guest would not start again"
         translator.refusals.append(f"drbd_resources={translator.params['drbd_resources']}: {reason}")
     _drop_unused_port(translator)
-
-
-def _address_to_shell(translator: _Translator) -> None:
-    if translator.params.get("arp_count") == "0":
-        translator.drop("arp_count", "the shell agent refuses 0")
-
-
-def _keep_parameters(_words: _Translator) -> None:
-    """Change nothing: DRBD's parameters mean the same in both agents."""
-
-
-TRANSLATORS_TO_KVMHA: dict[str, Callable[[_Translator], None]] = {
-    "ocf:heartbeat:VirtualDomain": _guest_to_kvmha,
-    "ocf:heartbeat:IPaddr2": _address_to_kvmha,
-    "ocf:linbit:drbd": _replica_to_kvmha,
-}
-TRANSLATORS_TO_SHELL: dict[str, Callable[[_Translator], None]] = {
-    f"ocf:kvmha:{GUEST}": _guest_to_shell,
-    f"ocf:kvmha:{ADDRESS}": _address_to_shell,
-    f"ocf:kvmha:{REPLICA}": _keep_parameters,
-}

@@ -92,14 +92,13 @@ def make_plan(
     that.
     """
     agents = adopt_parameters.KVMHA_AGENTS if direction == TO_KVMHA else adopt_parameters.SHELL_AGENTS
-    in_maintenance = {resource.id for resource in live.primitives() if ADOPTING in resource.meta}
     chosen = [resource for resource in live.primitives() if resource.agent in agents]
     if names:
         _refuse_unknown_resources(live, names, agents)
         chosen = [resource for resource in live.primitives() if resource.id in names]
     # What an interrupted run left in maintenance belongs to this run, whatever was asked for.
-    chosen += [resource for resource in live.primitives() if resource.id in in_maintenance and resource not in chosen]
-    swaps = [_plan_swap(live, difference, direction, parameter_names, originals) for difference in chosen]
+    chosen += [resource for resource in live.primitives() if ADOPTING in resource.meta and resource not in chosen]
+    swaps = [_plan_swap(live, resource, direction, parameter_names, originals) for resource in chosen]
     swaps = [_with_utilization(live, swap, direction, parameter_names, utilization or {}) for swap in swaps]
     return AdoptPlan(direction=direction, swaps=tuple(swap for swap in swaps if not swap.is_done or swap.is_held))
 

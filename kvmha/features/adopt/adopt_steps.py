@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 
-from kvmha.cluster.state import guest_processes
+from kvmha.cluster.state import guest_processes, stopped_resources
 from kvmha.cluster.state.guest_processes import ResourceState, Run
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.resources import read_score_scale
@@ -23,7 +23,7 @@ from kvmha.features.adopt import adopt_plan
 from kvmha.features.adopt.adopt_plan import AdoptPlan
 from kvmha.features.adopt.start_places import StartPlaces
 from kvmha.host import CommandError, Host
-from kvmha.record import Record, plain
+from kvmha.record import Record
 from kvmha.remedy import advise, join, with_remedy
 from kvmha.resources.virtual_domain.guest_name import DOUBT
 from kvmha.store.files import ORIGINALS
@@ -67,6 +67,8 @@ class Proof(Record):
     restarts_on: tuple[str, ...] = ()
     """Nodes on which the next change of any parameter restarts it, until it has been moved or started once."""
 
+    _json_properties = ("is_same", "is_proven")
+
     @property
     def is_same(self) -> bool:
         """Whether it is where it was, and every guest has the same process."""
@@ -93,19 +95,9 @@ def _read_state_files(host: Host) -> Iterator[Original]:
 
 
 class Adoption:
-    """Carry out an adoption plan; ``progress`` gets each step before it is taken.
+    """Carry out an adoption plan; ``progress`` gets each step before it is taken."""
 
-    ``predict_stranded`` explains why the cluster would leave something down.
-    """
-
-    def __init__(
-        self,
-        host: Host,
-        plan: AdoptPlan,
-        progress: Callable[[str], None],
-        predict_stranded: Callable[[str], Mapping[str, str] | None] | None = None,
-    ) -> None:
-        self._predict_stranded = predict_stranded
+    def __init__(self, host: Host, plan: AdoptPlan, progress: Callable[[str], None]) -> None:
         self._host = host
         self._live = LiveCluster(host)
         self._plan = plan
@@ -199,16 +191,12 @@ class Adoption:
         missing = {(node, name) for name in self._names for node in online - never_probed[name]}
         for _ in self._host.poll(PROBE_TIMEOUT_S, 0.3):
             executed = node_status.operation_results(self._live.refresh().root)
-            by_node_and_resource = {
-                (result.node, result.resource.partition(":")[0]): result
+            probed_by = {
+                (result.node, result.resource.partition(":")[0]): result.agent
                 for result in executed
                 if result.rc != node_status.PENDING
             }
-            missing = {
-                (node, name)
-                for node, name in missing
-                if (node, name) not in by_node_and_resource or by_node_and_resource[node, name].agent != agents[name]
-            }
+            missing = {(node, name) for node, name in missing if probed_by.get((node, name)) != agents[name]}
             if not missing:
                 break
         else:
@@ -229,9 +217,7 @@ class Adoption:
         ]
         if planned:
             stops = any(change.action == "stop" for change in planned)
-            reasons = (
-                self._predict_stranded(cib.format_tree(root)) if stops and self._predict_stranded is not None else None
-            ) or {}
+            reasons = (stopped_resources.predict_stopped(self._host, cib.format_tree(root)) if stops else None) or {}
             actions = "; ".join(
                 f"{change.action} {change.subject} ({reasons.get(change.subject.partition(':')[0], change.reason)})"
                 for change in planned
@@ -325,16 +311,10 @@ class Adoption:
         failed = [name for name, place in states.items() if place.is_failed]
         if changed or failed:
             errors = [
-                f"{difference.resource}: was {_format_places(difference.before)}, now "
-                f"{_format_places(difference.after)}"
-                for difference in changed
+                f"{proof.resource}: was {_format_places(proof.before)}, now {_format_places(proof.after)}"
+                for proof in changed
             ]
-            errors += [
-                f"{first}, now {last}"
-                for difference in changed
-                for first, last in difference.runs
-                if first.differs_from(last)
-            ]
+            errors += [f"{old}, now {new}" for proof in changed for old, new in proof.runs if old.differs_from(new)]
             raise AdoptError(join("; ", [*errors, *(f"{name}: failed" for name in failed)]))
         return proofs
 
@@ -364,9 +344,3 @@ def _find_bans(text: str) -> dict[tuple[str, str], str]:
 
 def _format_places(nodes: tuple[tuple[str, str], ...]) -> str:
     return ", ".join(f"{role.lower()} on {node}" for node, role in nodes) or "nowhere"
-
-
-def as_json(proof: Proof) -> dict[str, object]:
-    """Return a proof as the values of a JSON document."""
-    values: dict[str, object] = plain(proof)
-    return {**values, "is_same": proof.is_same, "is_proven": proof.is_proven}

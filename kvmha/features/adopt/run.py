@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Callable
 
 from kvmha.actions.command_frame.frame import UnfinishedError, operate
-from kvmha.cluster.state import stopped_resources
 from kvmha.errors import UserError
 from kvmha.features.adopt import adopt_plan, adopt_steps
 from kvmha.features.adopt.adopt_plan import AdoptPlan
@@ -25,9 +23,8 @@ def run_adoption(host: Host, plan: AdoptPlan, say: Callable[[str], None], *, is_
             raise UserError(join("\n", plan.refusals))
         if not operation.proceed(by_transaction=True):
             return ()
-        predict = functools.partial(stopped_resources.predict_stopped, host)
         try:
-            return adopt_steps.Adoption(host, plan, say, predict).run()
+            return adopt_steps.Adoption(host, plan, say).run()
         except adopt_steps.AdoptError as error:
             # It says itself what is reverted.
             raise UnfinishedError(error.args[0]) from None

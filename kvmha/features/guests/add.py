@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import functools
 from collections.abc import Sequence
 from typing import Literal
 
@@ -12,7 +11,6 @@ from kvmha.actions.guest_config import change, libvirt_domains
 from kvmha.actions.guest_config.addition import Addition, add_planned
 from kvmha.actions.guest_config.change import GuestChange
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
-from kvmha.cluster.state import stopped_resources
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.adopt.adopt_parameters import KVMHA_AGENTS as SHELL_AGENTS
@@ -187,9 +185,8 @@ def _describe_move(store: GuestStore, planned: Takeover) -> Move:
 def _move_definition(store: GuestStore, planned: Takeover) -> Move:
     name = planned.swap.resource
     report = store.options.report
-    predict = functools.partial(stopped_resources.predict_stopped, store.host)
     try:
-        proof = takeover.run_takeover(store.host, planned, report, predict)
+        proof = takeover.run_takeover(store.host, planned, report)
     except AdoptError as error:
         # It says itself what is reverted.
         raise UnfinishedError(about(name, error)) from None

@@ -192,19 +192,14 @@ def _read_remote_file(host: Host, uri: str, path: str, node: str) -> str:
     return definitions.check_encoding(content.decode("utf-8-sig", "replace"), f"{path} on {node}")
 
 
-def run_takeover(
-    host: Host,
-    planned: Takeover,
-    progress: Callable[[str], None],
-    predict_stranded: Callable[[str], Mapping[str, str] | None] | None = None,
-) -> Proof:
+def run_takeover(host: Host, planned: Takeover, progress: Callable[[str], None]) -> Proof:
     """Move the definition, and return the proof that the guest ran on. Raises AdoptError, CommandError."""
     before = read_definitions(LiveCluster(host).root).get(planned.domain)
     if planned.stored is not None:
         LiveCluster(host).edit(lambda root: _write_definition(root, planned.domain, planned.stored))
     plan = AdoptPlan(direction=DIRECTION, swaps=(planned.swap,))
     try:
-        proofs = adopt_steps.Adoption(host, plan, progress, predict_stranded).run()
+        proofs = adopt_steps.Adoption(host, plan, progress).run()
     except adopt_steps.AdoptError:
         if planned.stored is not None:
             with contextlib.suppress(CommandError):
