@@ -21,7 +21,6 @@ class Addition(Record):
 
     guest: str
     result: AdditionResult
-    """added, changed or unchanged."""
     node: str = ""
     """Where it runs; empty if it does not, and in a dry run."""
     completed: tuple[str, ...] = ()

@@ -57,7 +57,8 @@ def parse_guest(description: ClusterDescription, base: Guest, assignments: Itera
         )
         for field in GUEST
     )
-    values = reader.group(_with_name(document, base.name), fields, "")
+    document.value.insert(0, (_scalar("name"), _scalar(base.name)))
+    values = reader.group(document, fields, "")
     reader.report_hidden()
     errors = [f"{mistake.place}: {mistake.message}" for mistake in reader.mistakes]
     if not errors:
@@ -109,11 +110,6 @@ def _as_values(guest: Record) -> dict[str, Any]:
     """Return a guest as the reader returns it, which is what ``build_record`` and the validation take."""
     values = dict(zip(guest._fields, guest._values()))
     return {name: _as_values(value) if isinstance(value, Record) else value for name, value in values.items()}
-
-
-def _with_name(document: yaml.MappingNode, name: str) -> yaml.MappingNode:
-    pair = (_scalar("name"), _scalar(name))
-    return yaml.MappingNode(document.tag, [pair, *document.value], EMPTY_MARK, EMPTY_MARK)
 
 
 def _scalar(text: str) -> yaml.ScalarNode:

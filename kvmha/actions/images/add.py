@@ -80,6 +80,7 @@ class _Addition:
         self._request = request
         self._access = store.live.access
         self._label = sources.describe(request.source)
+        self._subject = f"{request.name}: {self._label}"
         self._report = store.options.report
         self._known = catalog.read(store.live.records).get(request.name)
 
@@ -107,10 +108,6 @@ class _Addition:
         if lacking and self._operation.proceed():
             answers = self._spread(image)
         return ImageChange(image=inventory.describe(image, self._store.live.root, answers), result=result)
-
-    @property
-    def _subject(self) -> str:
-        return f"{self._request.name}: {self._label}"
 
     @property
     def _expected_sha256(self) -> str:

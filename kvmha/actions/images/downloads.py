@@ -66,7 +66,6 @@ class Arrival(io.RawIOBase):
 
     def __init__(self, chunks: Iterator[bytes], algorithm: str) -> None:
         self._chunks = chunks
-        self._rest = memoryview(b"")
         self._digest = hashlib.new(algorithm)
         self.size = 0
         """Bytes that have arrived."""

@@ -83,7 +83,6 @@ def read_own(host: Host, live: Cib) -> NodeImages:
         for folder in DEFINITION_FOLDERS:
             files = (file for file in host.list_names(folder) if file.endswith(".xml"))
             definitions.update({f"{folder}/{file}": file.removesuffix(".xml") for file in files})
-    if sizes:
         for path, guest in definitions.items():
             with contextlib.suppress(FileNotFoundError):
                 text = host.read(path) if path else ""

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from kvmha.actions.guest_data import live_cluster
 from kvmha.cluster.state import cluster_source, node_facts
 from kvmha.errors import UserError
-from kvmha.host import CommandError, Host
+from kvmha.host import SIGKILL, CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.backups import backup_plan
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
@@ -32,8 +32,6 @@ CLUSTER_INTERVAL_S = 10.0
 """
 
 KILL_LIMIT_S = 1.0
-
-SIGKILL = 9
 
 
 class ProofInterruptedError(CommandError):

@@ -7,7 +7,6 @@ installer in its drive. So the guest is not claimed meanwhile, and may migrate o
 from __future__ import annotations
 
 import contextlib
-import functools
 import os
 from collections.abc import Iterable, Mapping
 
@@ -29,7 +28,6 @@ from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.files import INSTALLATIONS
 from kvmha.tools.domain import boot_order, drives
 from kvmha.tools.libvirt import guest_events
-from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import target_role
 
 POLL_S = 0.25
@@ -158,7 +156,7 @@ def _wait_for_end(
         if ending and not _is_being_stopped(host, name, node):
             if ending == guest_events.POWER_OFF or is_stopped:
                 # At once: the next monitor would count a failure, and start the guest again.
-                LiveCluster(host).edit(functools.partial(_request_stop, name))
+                LiveCluster(host).edit(lambda root: target_role.write(root, name, target_role.STOPPED))
             return ending, node
         if host.now() >= asked_at + CLUSTER_POLL_S:
             asked_at = host.now()
@@ -176,10 +174,6 @@ def _wait_for_end(
     raise UserError(
         about(name, f"its installer has neither restarted nor powered off within {timeout_s / 60:g} minutes")
     )
-
-
-def _request_stop(name: str, root: cib.Element) -> None:
-    target_role.write(root, name, target_role.STOPPED)
 
 
 def _is_being_stopped(host: Host, name: str, node: str) -> bool:

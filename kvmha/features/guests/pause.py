@@ -29,7 +29,6 @@ class PauseChange(Record):
 
     guest: str
     result: Literal["paused", "resumed", "unchanged"]
-    """paused, resumed or unchanged."""
     node: str
 
 

@@ -162,12 +162,10 @@ def find_snapshots(host: Host, resource: Resource, name: str, nodes: Iterable[st
     if not resource.params.get("config"):
         for node in nodes:
             with contextlib.suppress(CommandError):
-                domain = libvirt_access.domains_at(
-                    host, libvirt_access.node_uri(host, resource.params, node)
-                ).kept_domain(name)
-                messages += (
-                    [libvirt_domains.snapshots_error(domain, node)] if domain is not None and domain.snapshots else []
-                )
+                uri = libvirt_access.node_uri(host, resource.params, node)
+                domain = libvirt_access.domains_at(host, uri).kept_domain(name)
+                if domain is not None and domain.snapshots:
+                    messages.append(libvirt_domains.snapshots_error(domain, node))
     return messages
 
 

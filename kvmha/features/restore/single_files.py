@@ -175,8 +175,8 @@ def extract(archive: IO[bytes], folder: str) -> Copied:
                 content = members.extractfile(member)
                 assert content is not None
                 _write(content, path, member.mode, member.mtime)
-                count = count + 1
-                size = size + member.size
+                count += 1
+                size += member.size
     # Their folders are all there, so a link cannot take the place of one.
     for path, target in links.items():
         os.symlink(target, path)

@@ -18,7 +18,7 @@ from kvmha.policy.disks.pools import DELETING, READY, PoolDisk
 from kvmha.policy.values.formats import format_bytes
 from kvmha.policy.values.units import MIB, parse_size
 from kvmha.record import Record
-from kvmha.remedy import about, advise, with_remedy
+from kvmha.remedy import about, advise
 from kvmha.tools.domain import disk_elements
 from kvmha.tools.domain.disk_elements import FIXED_BUSES, PREFIXES, name_source
 
@@ -52,11 +52,7 @@ def add_disk(host: Host, name: str, words: Sequence[str], options: ChangeOptions
         added = f"{name}: {disk.target} {'would be ' if options.is_dry_run else ''}added"
         options.report(f"{added}, {format_bytes(disk.size)} in {disk.pool} ({disk.name})")
         if obstacle:
-            options.report(
-                with_remedy(
-                    f"{name}: has the disk from its next start on: {obstacle}", advise(f"kvmha guest restart {name}")
-                )
-            )
+            guest.report_waiting("has the disk", obstacle)
         guest.end_work(disk)
     return DiskOutcome(
         guest=name,
