@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, add_override_gate
+from kvmha.cli.arguments import add_change_options, add_override_gate, deferred
 from kvmha.policy.fencing import fencing_proof
 from kvmha.policy.values.units import DAY_S
 
@@ -10,8 +10,6 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from typing import Any
-
-    from kvmha.host import Host
 
 DEFAULT_COUNT = 3
 
@@ -43,7 +41,7 @@ def add(subparsers: Any) -> None:
     )
     _add_power_cycle(prove)
     add_change_options(prove)
-    prove.set_defaults(handler=_run_fence)
+    prove.set_defaults(handler=deferred("kvmha.cli.failover.fence", "handler"))
     on = verbs.add_parser(
         "power-on",
         help="switch fenced nodes on that this node could not switch on before it lost its power",
@@ -51,7 +49,7 @@ def add(subparsers: Any) -> None:
         "(kvmha-power-on.service does so after each boot). Exit code 0: done; 1: a node may still be without power.",
     )
     add_change_options(on)
-    on.set_defaults(handler=_switch_on)
+    on.set_defaults(handler=deferred("kvmha.cli.failover.fence", "switch_on"))
 
 
 def _add_power_cycle(parser: argparse.ArgumentParser) -> None:
@@ -74,15 +72,3 @@ def _add_power_cycle(parser: argparse.ArgumentParser) -> None:
         metavar="cluster.yaml",
         help="the description of the cluster, for limits and services of guests",
     )
-
-
-def _run_fence(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.failover.fence import handler
-
-    return handler(args, host)
-
-
-def _switch_on(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.failover.fence import switch_on
-
-    return switch_on(args, host)

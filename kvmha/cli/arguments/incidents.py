@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import argparse
-
-from kvmha.cli.arguments import add_change_options
+from kvmha.cli.arguments import add_change_options, deferred
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
-
-    from kvmha.host import Host
 
 DEFAULT_LIMIT = 20
 
@@ -35,10 +31,4 @@ def add(subparsers: Any) -> None:
         action="store_true",
         help="write and send the reports that are due, if this node is the coordinator (kvmha-incidents.service does)",
     )
-    parser.set_defaults(handler=_run)
-
-
-def _run(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.monitoring.incidents import run
-
-    return run(args, host)
+    parser.set_defaults(handler=deferred("kvmha.cli.monitoring.incidents", "run"))

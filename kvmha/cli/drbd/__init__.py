@@ -7,13 +7,9 @@ printed as a command.
 
 from __future__ import annotations
 
-import argparse
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from kvmha.cli.arguments import add_change_options, seconds
-
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.cli.arguments import add_change_options, deferred, seconds
 
 
 def add(subparsers: Any) -> None:
@@ -38,7 +34,7 @@ def _add_status(verbs: Any) -> None:
     verb.add_argument("resource", nargs="?", metavar="RESOURCE", help="only this resource")
     verb.add_argument("--here", action="store_true", help="only this node's own view")
     verb.add_argument("--json", action="store_true", help="as JSON")
-    verb.set_defaults(handler=_run_status)
+    verb.set_defaults(handler=deferred("kvmha.cli.drbd.status", "run"))
 
 
 def _add_sync(verbs: Any) -> None:
@@ -51,7 +47,7 @@ def _add_sync(verbs: Any) -> None:
     verb.add_argument("resource", metavar="RESOURCE")
     verb.add_argument("--once", action="store_true", help="print the progress once, and do not wait")
     verb.add_argument("--json", action="store_true", help="as JSON, one object to a line")
-    verb.set_defaults(handler=_run_sync)
+    verb.set_defaults(handler=deferred("kvmha.cli.drbd.sync", "run"))
 
 
 def _add_verify(verbs: Any) -> None:
@@ -77,7 +73,7 @@ def _add_verify(verbs: Any) -> None:
         "--measure-disks", action="store_true", help="measure how fast each side reads: 30 s each, by fio"
     )
     add_change_options(verb)
-    verb.set_defaults(handler=_run_verify)
+    verb.set_defaults(handler=deferred("kvmha.cli.drbd.verify", "run"))
 
 
 def _add_mend(verbs: Any) -> None:
@@ -93,7 +89,7 @@ def _add_mend(verbs: Any) -> None:
     verb.add_argument("--confirm", metavar="RESOURCE", help="the resource's name, if data are overwritten by zeros")
     verb.add_argument("--no-wait", action="store_true", help="do not wait until all replicas are up to date")
     add_change_options(verb)
-    verb.set_defaults(handler=_run_mend)
+    verb.set_defaults(handler=deferred("kvmha.cli.drbd.mend", "run"))
 
 
 def _add_heal(verbs: Any) -> None:
@@ -115,7 +111,7 @@ def _add_heal(verbs: Any) -> None:
         "if both nodes can be reached)",
     )
     add_change_options(verb)
-    verb.set_defaults(handler=_run_heal)
+    verb.set_defaults(handler=deferred("kvmha.cli.drbd.heal", "run"))
 
 
 def _add_promote(verbs: Any) -> None:
@@ -137,40 +133,4 @@ def _add_promote(verbs: Any) -> None:
         help="how long to wait for the promotion (default: %(default)s)",
     )
     add_change_options(verb)
-    verb.set_defaults(handler=_run_promote)
-
-
-def _run_status(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.drbd.status import run
-
-    return run(args, host)
-
-
-def _run_sync(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.drbd.sync import run
-
-    return run(args, host)
-
-
-def _run_verify(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.drbd.verify import run
-
-    return run(args, host)
-
-
-def _run_mend(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.drbd.mend import run
-
-    return run(args, host)
-
-
-def _run_heal(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.drbd.heal import run
-
-    return run(args, host)
-
-
-def _run_promote(args: argparse.Namespace, host: Host) -> int:
-    from kvmha.cli.drbd.promote import run
-
-    return run(args, host)
+    verb.set_defaults(handler=deferred("kvmha.cli.drbd.promote", "run"))
