@@ -73,7 +73,7 @@ def _query_running(host: Host, guest: GuestIdentity) -> str:
         status = LiveCluster(host, timeout=libvirt_access.LIBVIRT_TIMEOUT_S).find_status()
         if status is not None:
             for resource in LiveCluster(host).records.primitives():
-                seen = status.resource(resource.id) if status and resource.params.get("domain") == guest.name else None
+                seen = status.resource(resource.id) if resource.params.get("domain") == guest.name else None
                 if seen is not None and seen.nodes:
                     uri = libvirt_access.node_uri(host, resource.params, seen.nodes[0])
                     return libvirt_access.connect(host, uri).live_definition(guest) or ""

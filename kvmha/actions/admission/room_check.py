@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 
 from kvmha.cluster.state import cluster
 from kvmha.cluster.state.stopped_resources import simulate_until_idle
@@ -59,7 +59,7 @@ def find_objections(host: Host, change: ConfigurationChange) -> tuple[str, ...]:
     )
     placed_after = placed_after.replace(guests=guests)
     answer = admission.judge_admission(placed_before, placed_after)
-    without_place = _guests_without_place(placed_before, placed_after)
+    without_place = tuple(_guests_without_place(placed_before, placed_after))
     if without_place and change.needs_place:
         raise UserError(
             join("\n", (with_remedy(text, "stop other guests here, or make it smaller") for text in without_place))
@@ -113,17 +113,12 @@ def with_new_guests_placed(host: Host, cib: str, after: ClusterSnapshot) -> Plac
     return placement.cluster_from_snapshot(after.replace(resources=resources))
 
 
-def _guests_without_place(placed_before: PlacementCluster, placed_after: PlacementCluster) -> tuple[str, ...]:
-    """Return a message for each new guest that no node has room for."""
+def _guests_without_place(placed_before: PlacementCluster, placed_after: PlacementCluster) -> Iterator[str]:
+    """Yield a message for each new guest that no node has room for."""
     known_names = {guest.name for guest in placed_before.guests}
     new = [guest for guest in placed_after.guests if guest.name not in known_names and not guest.node]
-    return tuple(
-        about(guest.name, f"no node has capacity for it: {'; '.join(reason.said for reason in reasons)}")
-        for guest in new
-        for reasons in [
-            [reason for choice in placement.rank_hosts(placed_after, guest.name) for reason in choice.reasons]
-        ]
-        if reasons
-        and all(choice.reasons for choice in placement.rank_hosts(placed_after, guest.name))
-        and not all(reason.code == "memory-unknown" for reason in reasons)
-    )
+    for guest in new:
+        choices = placement.rank_hosts(placed_after, guest.name)
+        reasons = [reason for choice in choices for reason in choice.reasons]
+        if all(choice.reasons for choice in choices) and any(reason.code != "memory-unknown" for reason in reasons):
+            yield about(guest.name, f"no node has capacity for it: {'; '.join(reason.said for reason in reasons)}")

@@ -66,9 +66,8 @@ def find_objections(
     """
 
     def read() -> tuple[DisksAndSecrets, DisksAndSecrets]:
-        return _read_disks_and_secrets(host, xml), _read_disks_and_secrets(
-            host, previous
-        ) if previous else DisksAndSecrets()
+        current = _read_disks_and_secrets(host, xml)
+        return current, _read_disks_and_secrets(host, previous) if previous else DisksAndSecrets()
 
     try:
         # A storage whose server is away never answers.

@@ -71,7 +71,7 @@ def find_firmware_error(files: Mapping[str, bytes]) -> str:
 
 
 def refuse_firmware(backup: Backup, files: Mapping[str, bytes]) -> None:
-    """Raise UserError for such a backup."""
+    """Raise UserError for a backup whose UEFI variables must not be given to QEMU."""
     if error := find_firmware_error(files):
         raise UserError(about(backup.guest, f"backup {backup.id} cannot be used: {error}"))
 

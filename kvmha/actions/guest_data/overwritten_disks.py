@@ -11,7 +11,7 @@ import functools
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 
-from kvmha.actions.admission import safety
+from kvmha.actions.admission import libvirt_access, safety
 from kvmha.actions.command_frame import guest_watch
 from kvmha.actions.command_frame.frame import Operation
 from kvmha.actions.guest_data import stopped_disks
@@ -175,8 +175,7 @@ def _refuse_saved_memory(host: Host, guest: str, folder: str, name: str) -> None
 
 
 def _is_active(host: Host, uri: str, identity: GuestIdentity) -> bool:
-    deadline = host.now() + LIBVIRT_TIMEOUT_S
-    domain = libvirt.Libvirt(host, uri, lambda: max(deadline - host.now(), 0.0)).domain(identity)
+    domain = libvirt_access.connect(host, uri, timeout=LIBVIRT_TIMEOUT_S).domain(identity)
     return domain is not None and domain.is_active
 
 

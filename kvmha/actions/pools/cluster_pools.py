@@ -95,7 +95,7 @@ class ClusterPools:
         self.refuse_full(pool, needed)
 
     def refuse_full(self, pool: str, needed: int) -> None:
-        """Refuse only for the second of these reasons."""
+        """Refuse a pool that is too full once so many more bytes are written to it."""
         storage = self.storage(pool)
         try:
             uses = storage.query_use()

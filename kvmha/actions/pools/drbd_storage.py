@@ -156,7 +156,7 @@ class DrbdStorage(PoolStorage):
         self.check_layouts(self._without_absent(*self.nodes))
 
     def check_layouts(self, nodes: Sequence[str]) -> None:
-        """Do so for these nodes. Raises UserError."""
+        """Raise UserError if these nodes have different sectors, and warn of large chunks."""
         group = self.thin_pool.partition("/")[0]
         try:
             answers = self.on_each(nodes, lambda node: thin_pools.query_layouts(node.host, group).get(self.thin_pool))
@@ -171,8 +171,7 @@ class DrbdStorage(PoolStorage):
 
     def _query_online(self, function: Callable[[DrbdNode], T]) -> dict[str, T]:
         """Return an answer of each online node with replicas, by node."""
-        online = [node.name for node in self.status.nodes if node.is_online and node.name in self.nodes]
-        return dict(zip(online, self.on_each(online, function)))
+        return dict(zip(self.online, self.on_each(self.online, function)))
 
     def query_use(self) -> tuple[PoolUse, ...]:
         """Return how full the thin pool of each online node is."""
@@ -380,14 +379,8 @@ class DrbdStorage(PoolStorage):
 
     def refuse_out_of_step(self, disk: PoolDisk, *, is_captured: bool = False) -> None:
         """Refuse a disk whose replicas are not all current, and for a capture one that lacks any, or has unequal."""
-        if is_captured and not set(self.nodes) <= set(disk.nodes):
-            raise UserError(
-                about(
-                    disk.name,
-                    f"has replicas on {', '.join(disk.nodes)} only, but a clone in this pool needs one on "
-                    "each of the pool's nodes (clone it to another pool)",
-                )
-            )
+        if is_captured:
+            _refuse_missing_replicas(disk, self.nodes)
         if is_captured and (doubt := replica_doubts.find(LiveCluster(self.host).records).get(disk.name)):
             raise UserError(doubt)
         try:
@@ -397,14 +390,7 @@ class DrbdStorage(PoolStorage):
 
     def prepare_capture(self, origin: PoolDisk, disk: PoolDisk) -> None:
         """Remove the volumes of an earlier attempt."""
-        if not set(disk.nodes) <= set(origin.nodes):
-            raise UserError(
-                about(
-                    origin.name,
-                    f"has replicas on {', '.join(origin.nodes)} only, but a clone in this pool needs one on "
-                    "each of the pool's nodes (clone it to another pool)",
-                )
-            )
+        _refuse_missing_replicas(origin, disk.nodes)
         nodes = self._without_absent(*disk.nodes)
         if any(self.on_each(nodes, lambda node: data_volume(disk) in node.query_volumes())):
             self.delete(disk)
@@ -472,6 +458,18 @@ class DrbdStorage(PoolStorage):
     def image(self, disk: PoolDisk) -> DiskImage:
         """Return the device, which only its Primary can open."""
         return DiskImage(path=disk.source, image_format="raw")
+
+
+def _refuse_missing_replicas(origin: PoolDisk, nodes: Iterable[str]) -> None:
+    """Raise UserError unless the origin of a clone has a replica on each of the clone's nodes."""
+    if not set(nodes) <= set(origin.nodes):
+        raise UserError(
+            about(
+                origin.name,
+                f"has replicas on {', '.join(origin.nodes)} only, but a clone in this pool needs one on "
+                "each of the pool's nodes (clone it to another pool)",
+            )
+        )
 
 
 def is_in_step(replica: Replica) -> bool:

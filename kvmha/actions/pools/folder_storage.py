@@ -107,8 +107,8 @@ class FolderStorage(PoolStorage):
         """Return how qemu-img opens a disk's file, on any node."""
         return DiskImage(path=disk.source, image_format=FORMAT, launcher=self._find_launcher(disk.place))
 
-    def _run(self, folder: str, *words: str, timeout: float = TIMEOUT_S, ok: tuple[int, ...] = (0,)) -> Completed:
-        return self.host.run(*self._find_launcher(folder), *words, timeout=timeout, ok=ok)
+    def _run(self, folder: str, *words: str, timeout: float = TIMEOUT_S) -> Completed:
+        return self.host.run(*self._find_launcher(folder), *words, timeout=timeout)
 
     def _find_launcher(self, folder: str) -> tuple[str, ...]:
         """Return what stands before commands in a folder. Raises UserError if the nodes do not share it.

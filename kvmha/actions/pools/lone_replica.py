@@ -63,7 +63,7 @@ def list_parted(host: Host, live: Cib) -> dict[str, str]:
     if not held or not host.exists(drbd.LOADED):
         return {}
     parted = {}
-    for replica in drbd.parse_events(host.run(*drbd.events_argv(), timeout=drbd.TIMEOUT).out):
+    for replica in drbd.replicas(host):
         if replica.resource in held and is_alone(replica) and not replica.is_promoted:
             known = peer_data_store.try_to_read(host, replica.resource)[0].peers
             is_outdated = any(volume.disk in DISK_OLDER for peer in replica.peers for volume in peer.volumes)

@@ -174,9 +174,8 @@ class Prune:
 
 def _read_namers(live: Cib) -> object:
     """Return all that a configuration has which could name a disk, for comparison."""
-    return [dict(own_properties.read(live, block)) for block in (DEFINITIONS, REPLICAS)], disk_users.list_parameters(
-        live
-    )
+    blocks = [dict(own_properties.read(live, block)) for block in (DEFINITIONS, REPLICAS)]
+    return blocks, disk_users.list_parameters(live)
 
 
 def keep_used_disks(pools: ClusterPools) -> None:

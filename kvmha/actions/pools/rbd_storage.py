@@ -48,15 +48,11 @@ class RbdStorage(PoolStorage):
     def _monitors(self) -> tuple[dict[str, str], ...]:
         return cluster.query_monitors(self.host, self._user)
 
-    @property
-    def _online(self) -> list[str]:
-        return [node.name for node in self.status.nodes if node.is_online and node.name in self.nodes]
-
     def refuse_unready(self) -> None:
         """Raise UserError unless each node that is online has the user's key and QEMU's driver, and Ceph answers."""
         subject = ""
         try:
-            for node in self._online:
+            for node in self.online:
                 subject = f"{node}: "
                 self.access.run(node, *cluster.pass_key_argv(self._user, "true"), timeout=NODE_TIMEOUT_S)
                 if not rbd.can_qemu_open(self.access.host_of(node)):
@@ -83,7 +79,7 @@ class RbdStorage(PoolStorage):
 
     def locate(self, disk: PoolDisk, others: Collection[PoolDisk], live: Cib) -> PoolDisk:
         """Return a new disk with its image. Raises UserError for the pool's first one while a node is away."""
-        away = [node for node in self.nodes if node not in self._online]
+        away = [node for node in self.nodes if node not in self.online]
         if away and not any((other.pool, other.state) == (disk.pool, READY) for other in others):
             raise UserError(
                 f"pool {self.pool.name}: {', '.join(away)} is not online (bring all nodes online: the pool's first "
@@ -101,7 +97,7 @@ class RbdStorage(PoolStorage):
 
     def make(self, disk: PoolDisk, node: str) -> None:
         """Make an image, which all nodes can write to."""
-        for name in self._online:
+        for name in self.online:
             self.prepare_node(name)
         images = self._rbd.list_images(disk.place)
         if disk.name in images or disk.state != MAKING:

@@ -44,6 +44,11 @@ class PoolStorage(abc.ABC):
         """The nodes on which a guest with a disk of this pool can run."""
         return tuple(node.name for node in self.described.nodes)
 
+    @property
+    def online(self) -> list[str]:
+        """Those of ``nodes`` that are online."""
+        return [node.name for node in self.status.nodes if node.is_online and node.name in self.nodes]
+
     def check_new_disk(self) -> None:  # noqa: B027
         """Refuse a pool in which a new disk would not work, and say what makes one slow."""
 

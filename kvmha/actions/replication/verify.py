@@ -196,8 +196,8 @@ def _wait_for_result(host: Host, comparison: Comparison, on_progress: OnProgress
         replica = drbd.replica(host, comparison.resource, statistics=True, timeout=QUERY_TIMEOUT_S)
         if replica is None:
             break
-        if trouble := _find_interruption(replica):
-            return comparison.replace(trouble=trouble)
+        if away := [peer for peer in replica.peers if peer.connection != CONNECTED]:
+            return comparison.replace(trouble=f"{away[0].name} was disconnected ({away[0].connection})")
         if not is_running(replica):
             return comparison.replace(differs_kib=out_of_sync_kib(replica))
         sample = ResyncSample(at=host.now(), remaining_kib=resync.remaining_kib(host, replica))
@@ -218,13 +218,6 @@ def _start_verify(host: Host, replica: Replica) -> str:
             host.run(*commands.verify_argv(name), timeout=START_TIMEOUT_S)
     except CommandError as error:
         return str(error)
-    return ""
-
-
-def _find_interruption(replica: Replica) -> str:
-    away = [peer for peer in replica.peers if peer.connection != CONNECTED]
-    if away:
-        return f"{away[0].name} was disconnected ({away[0].connection})"
     return ""
 
 
