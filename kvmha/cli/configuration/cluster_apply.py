@@ -11,8 +11,9 @@ from collections.abc import Iterator, Sequence
 
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.features.apply import apply_plan, apply_steps, difference_commands, host_files, new_cluster
-from kvmha.features.apply.apply_description import Applied, ApplyOptions, apply_file, plan_description
+from kvmha.features.apply.apply_description import Applied, apply_file, plan_description
 from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
+from kvmha.features.apply.apply_steps import ApplyOptions
 from kvmha.features.apply.host_files import HostFiles
 from kvmha.host import Host
 from kvmha.policy.cluster.secret_names import HIDDEN, hide_addresses
@@ -142,7 +143,6 @@ def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, pla
     # Not for apply itself, which runs other commands.
     if lines and args.dry_run:
         print("as commands:")
-    if args.dry_run:
         for line in lines:
             print(f"    {line}")
     if not plan.to_do() and not plan.comparison.by_hand() and not files.differing:

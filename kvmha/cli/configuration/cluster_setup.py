@@ -11,8 +11,7 @@ from collections.abc import Callable
 from kvmha.cli.configuration import cluster_apply
 from kvmha.cli.output import start_report
 from kvmha.features.apply import cluster_setup, node_join
-from kvmha.features.apply.apply_description import ApplyOptions
-from kvmha.features.apply.apply_steps import ApplyError
+from kvmha.features.apply.apply_steps import ApplyError, ApplyOptions
 from kvmha.features.apply.cluster_setup import SetupResult
 from kvmha.features.apply.host_preparation import CertificateOptions
 from kvmha.host import Host

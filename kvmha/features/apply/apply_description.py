@@ -26,6 +26,7 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import ObjectionsError, UserError
 from kvmha.features.apply import apply_plan, apply_steps, drbd_ties, host_files, lost_guests
 from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
+from kvmha.features.apply.apply_steps import ApplyOptions
 from kvmha.features.apply.described_definitions import read_definitions
 from kvmha.features.apply.host_files import HostFiles
 from kvmha.host import CommandError, Host
@@ -41,20 +42,6 @@ from kvmha.tools.pacemaker.cib import definition_changes, pool_disks
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 from kvmha.tools.pacemaker.cib.difference import CHANGE as CHANGED
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
-
-
-class ApplyOptions(Record):
-    """What the administrator permits, and where the lines go."""
-
-    progress: Callable[[str], None]
-    warn: Callable[[str], None]
-    overwrite: tuple[str, ...] = ()
-    allows_restart: bool = False
-    is_overridden: bool = False
-    """Objections of the nodes, and a lack of room, stop nothing."""
-    overrides_check: bool = False
-    """Errors of kvmha cluster check, another DRBD, and fence devices that do not work stop nothing."""
-    is_dry_run: bool = False
 
 
 class Applied(Record):
@@ -188,17 +175,8 @@ def _admit(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: ApplyOpt
 
 def carry_out(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: ApplyOptions) -> Applied:
     """Carry out a plan that is not refused, and wait until the cluster is idle. Raises ApplyError."""
-    run = apply_steps.ApplyRun(
-        host,
-        wanted,
-        options.progress,
-        overwrite=options.overwrite,
-        allows_restart=options.allows_restart,
-        overrides_check=options.overrides_check,
-        predict_stranded=functools.partial(stopped_resources.predict_stopped, host),
-    )
     with _claim_guests(host, plan):
-        manual_steps = run.run(plan)
+        manual_steps = apply_steps.ApplyRun(host, wanted, options).run(plan)
     return Applied(manual_steps=manual_steps, stopped=_wait_for_start(host, wanted, options.progress))
 
 

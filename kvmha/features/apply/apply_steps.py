@@ -8,14 +8,17 @@ can simply be repeated.
 
 from __future__ import annotations
 
+import functools
 from collections.abc import Callable, Collection
 
 from kvmha.cluster.description import cluster_yaml, stored_description
 from kvmha.cluster.description.configuration.fence_devices import SBD_DEVICE
+from kvmha.cluster.state import stopped_resources
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.apply import apply_plan, corosync_items, fence_trial, new_cluster
-from kvmha.features.apply.apply_plan import ApplyPlan, PredictStranded, WantedCluster
+from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
 from kvmha.host import CommandError, Host
+from kvmha.record import Record
 from kvmha.tools.pacemaker import cib, crm_resource
 from kvmha.tools.pacemaker.cib import configuration_items as kinds
 from kvmha.tools.pacemaker.cib import difference as differences
@@ -36,33 +39,33 @@ class ApplyError(Exception):
     """A step failed; the message says which, why, and what the state is."""
 
 
-class ApplyRun:
-    """Carry out an apply plan; ``progress`` gets each step before it is taken."""
+class ApplyOptions(Record):
+    """What the administrator permits, and where the lines go."""
 
-    def __init__(
-        self,
-        host: Host,
-        wanted: WantedCluster,
-        progress: Callable[[str], None],
-        *,
-        overwrite: Collection[str] = (),
-        allows_restart: bool = False,
-        overrides_check: bool = False,
-        predict_stranded: PredictStranded | None = None,
-    ) -> None:
+    progress: Callable[[str], None]
+    warn: Callable[[str], None]
+    overwrite: tuple[str, ...] = ()
+    allows_restart: bool = False
+    is_overridden: bool = False
+    """Objections of the nodes, and a lack of room, stop nothing."""
+    overrides_check: bool = False
+    """Errors of kvmha cluster check, another DRBD, and fence devices that do not work stop nothing."""
+    is_dry_run: bool = False
+
+
+class ApplyRun:
+    """Carry out an apply plan; ``options.progress`` gets each step before it is taken."""
+
+    def __init__(self, host: Host, wanted: WantedCluster, options: ApplyOptions) -> None:
         self._host = host
         self._wanted = wanted
+        self._options = options
         self._live = LiveCluster(host, timeout=wanted.query_timeout_s)
-        self._report_progress = progress
-        self._overwrite = tuple(overwrite)
-        self._allows_restart = allows_restart
-        self._overrides_check = overrides_check
-        self._predict_stranded = predict_stranded
 
     def run(self, plan: ApplyPlan) -> tuple[str, ...]:
         """Apply the description, and return what is left to do by hand. Raises ApplyError, UserError, CommandError."""
         if not plan.is_there:
-            new_cluster.set_up_cluster(self._host, self._wanted, self._report_progress)
+            new_cluster.set_up_cluster(self._host, self._wanted, self._options.progress)
             self._refuse_restarts()
         offline = self._require_quorum()
         manual_steps = self._change_corosync(offline)
@@ -71,7 +74,7 @@ class ApplyRun:
         self._run_step("stop what is no longer described", _removals, edit=self._stop_removed)
         self._run_step("remove what is no longer described", _removals)
         if fence_trial.remove_trials(self._host):
-            self._report_progress("remove the trials of fence devices")
+            self._options.progress("remove the trials of fence devices")
         self._write(self._remember)
         return manual_steps
 
@@ -113,15 +116,16 @@ class ApplyRun:
 
     def _compare(self) -> Comparison:
         live = self._live.refresh().records
-        return apply_plan.compare(self._host, self._wanted, live, self._overwrite)
+        return apply_plan.compare(self._host, self._wanted, live, self._options.overwrite)
 
     def _editor(self, choose: ChooseDifferences) -> Callable[[cib.Element], None]:
-        return apply_plan.make_editor(self._host, self._wanted, self._overwrite, choose)
+        return apply_plan.make_editor(self._host, self._wanted, self._options.overwrite, choose)
 
     def _refuse_restarts(self) -> None:
         """Raise ApplyError for restarts hidden while this node's cluster was stopped: guests of other nodes."""
-        plan = apply_plan.make_plan(self._host, self._wanted, self._overwrite, self._predict_stranded)
-        reason = why_refused(plan, allows_restart=self._allows_restart)
+        predict = functools.partial(stopped_resources.predict_stopped, self._host)
+        plan = apply_plan.make_plan(self._host, self._wanted, self._options.overwrite, predict)
+        reason = why_refused(plan, allows_restart=self._options.allows_restart)
         if reason:
             raise ApplyError("the cluster was started, nothing else was changed: " + reason)
 
@@ -135,7 +139,7 @@ class ApplyRun:
         described = {node.name for node in self._wanted.description.nodes}
         offline = sorted(node.name for node in self._live.status.nodes if node.name in described and not node.is_online)
         if offline:
-            self._report_progress(f"{', '.join(offline)}: offline, gets the configuration when it joins")
+            self._options.progress(f"{', '.join(offline)}: offline, gets the configuration when it joins")
         return tuple(offline)
 
     def _change_corosync(self, offline: tuple[str, ...]) -> tuple[str, ...]:
@@ -147,11 +151,11 @@ class ApplyRun:
         names = tuple(node.name for node in self._wanted.description.nodes)
         obstacle = f"needs all nodes, and {', '.join(offline)} is offline" if offline else "needs a restart of corosync"
         manual_steps = []
-        for difference in _of_kind(self._compare(), kinds.COROSYNC):
+        for difference in (each for each in self._compare().to_do() if each.item.kind == kinds.COROSYNC):
             values = {change.field: change.wanted for change in difference.fields}
             changeable = {} if offline else corosync_items.find_reloaded(values)
             if changeable:
-                self._report_progress(f"corosync.conf: {', '.join(sorted(changeable))}")
+                self._options.progress(f"corosync.conf: {', '.join(sorted(changeable))}")
                 new_cluster.change_corosync(self._host, names, changeable)
                 # Only what is right now counts as applied: the rest would look like a change by hand.
                 self._live.edit(self._editor(lambda _comparison: ()))
@@ -169,7 +173,7 @@ class ApplyRun:
         changed = [difference for difference in choose(self._compare()) if _is_changed_device(difference)]
         if changed:
             names = tuple(difference.live_id for difference in changed)
-            self._report_progress(f"try {', '.join(names)} as described, beside the current devices")
+            self._options.progress(f"try {', '.join(names)} as described, beside the current devices")
             fence_trial.start_trials(self._host, self._wanted.xml, names)
             self._wait_until_idle()
             self._require_working_devices(
@@ -188,8 +192,8 @@ class ApplyRun:
         if not failures:
             return
         reasons = "; ".join(f"{name}: {why}" for name, why in failures)
-        if self._overrides_check and not any(name.endswith(fence_trial.SUFFIX) for name, _why in failures):
-            self._report_progress(f"continue without working fence devices, as requested: {reasons}")
+        if self._options.overrides_check and not any(name.endswith(fence_trial.SUFFIX) for name, _why in failures):
+            self._options.progress(f"continue without working fence devices, as requested: {reasons}")
             return
         fence_trial.remove_trials(self._host)
         raise ApplyError(f"fencing does not work ({reasons}); {consequence}")
@@ -213,7 +217,7 @@ class ApplyRun:
     def _stop_removed(self, root: cib.Element) -> None:
         """Stop what is to be removed, while the cluster still knows how."""
         live = cib.read_records(root)
-        comparison = apply_plan.compare(self._host, self._wanted, live, self._overwrite)
+        comparison = apply_plan.compare(self._host, self._wanted, live, self._options.overwrite)
         names = [difference.live_id for difference in _removals(comparison) if difference.item.kind == kinds.RESOURCE]
         kept_stopped.stop_resources(root, names)
 
@@ -224,7 +228,7 @@ class ApplyRun:
         chosen = choose(self._compare())
         if not chosen:
             return
-        self._report_progress(f"{title}: {', '.join(difference.item.title for difference in chosen)}")
+        self._options.progress(f"{title}: {', '.join(difference.item.title for difference in chosen)}")
         self._write(edit or self._editor(choose))
         self._wait_until_idle()
 
@@ -242,10 +246,6 @@ class ApplyRun:
             self._live.wait_until_idle(timeout=IDLE_TIMEOUT_S * self._wanted.description.timing.patience)
         except CommandError as error:
             raise ApplyError(f"the cluster did not become idle: {error} (see crm_mon, then run this again)") from None
-
-
-def _of_kind(comparison: Comparison, kind: str) -> list[Difference]:
-    return [difference for difference in comparison.to_do() if difference.item.kind == kind]
 
 
 def _is_changed_device(difference: Difference) -> bool:

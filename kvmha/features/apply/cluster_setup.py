@@ -20,8 +20,9 @@ from kvmha.features.apply import (
     new_cluster_by_ssh,
     quorum_device,
 )
-from kvmha.features.apply.apply_description import Applied, ApplyOptions
+from kvmha.features.apply.apply_description import Applied
 from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
+from kvmha.features.apply.apply_steps import ApplyOptions
 from kvmha.features.apply.certificates import CertificatePlan
 from kvmha.features.apply.corosync_nodes import find_nodes
 from kvmha.features.apply.host_preparation import STOP_CLUSTER, CertificateOptions, HostPreparation, refuse

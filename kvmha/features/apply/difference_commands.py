@@ -65,12 +65,9 @@ def _difference_argvs(
 ) -> list[tuple[str, ...]] | None:
     item = difference.item
     argvs: list[tuple[str, ...]] | None
-    if item.kind == kinds.COROSYNC:
-        argvs = tool.corosync({change.field: change.wanted for change in difference.fields})
-    elif item.kind in SETTING_FUNCTIONS:
-        argvs = getattr(tool, SETTING_FUNCTIONS[item.kind])(
-            {change.field: change.wanted for change in difference.fields}
-        )
+    if item.kind in SETTING_FUNCTIONS:
+        values_by_field = {change.field: change.wanted for change in difference.fields}
+        argvs = getattr(tool, SETTING_FUNCTIONS[item.kind])(values_by_field)
     elif item.kind == kinds.NODE:
         values = _group_by_prefix(difference.fields)
         argvs = tool.node(item.id.partition(" ")[2], values.get("attributes", {}), values.get("utilization", {}))
@@ -86,6 +83,7 @@ def _difference_argvs(
 
 
 SETTING_FUNCTIONS = {
+    kinds.COROSYNC: "corosync",
     kinds.PROPERTIES: "properties",
     kinds.RESOURCE_DEFAULTS: "resource_defaults",
     kinds.OPERATION_DEFAULTS: "operation_defaults",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
@@ -20,14 +20,13 @@ def trial_id(name: str) -> str:
     return f"{name}{SUFFIX}"
 
 
-def start_trials(host: Host, wanted: str, names: Iterable[str]) -> None:
+def start_trials(host: Host, wanted: str, names: Sequence[str]) -> None:
     """Add copies of these devices, as described, to the live configuration."""
-    chosen = tuple(names)
 
     def edit(root: Element) -> None:
         _remove_trials(root)
         source = cib.parse_tree(wanted, "the rendered CIB")
-        for name in chosen:
+        for name in names:
             device = editor.require_element(source, name)
             editor.find_or_add_section(root, "resources").append(_copy_with_suffix(root, device))
             editor.add_block(
@@ -55,11 +54,8 @@ def remove_trials(host: Host) -> bool:
 def device_failures(host: Host, status: ClusterStatus | None, devices: tuple[str, ...]) -> list[tuple[str, str]]:
     """Return the devices that run nowhere, with the last reason."""
     reasons = []
-    running = (
-        {resource.name for resource in status.resources if resource.nodes and not resource.is_failed}
-        if status
-        else set()
-    )
+    resources = status.resources if status else ()
+    running = {resource.name for resource in resources if resource.nodes and not resource.is_failed}
     bad = [name for name in devices if name not in running]
     results = node_status.operation_results(LiveCluster(host).root) if bad else ()
     for name in bad:

@@ -23,8 +23,7 @@ from kvmha.features.apply import (
     new_thin_pools,
     own_drbd_files,
 )
-from kvmha.features.apply.apply_description import ApplyOptions
-from kvmha.features.apply.apply_steps import ApplyError
+from kvmha.features.apply.apply_steps import ApplyError, ApplyOptions
 from kvmha.features.apply.corosync_nodes import find_nodes
 from kvmha.features.apply.host_survey import BARE, FOREIGN, MEMBER
 from kvmha.features.apply.new_thin_pools import NewPool

@@ -56,31 +56,25 @@ SETUP_LINK = {
 SETUP_QUORUM = ("auto_tie_breaker", "last_man_standing", "last_man_standing_window", "wait_for_all")
 
 
-def why_impossible(host: Host) -> str | None:
-    """Return why no cluster can be set up from this node, or None."""
-    if not pcs.is_installed(host):
-        return None if host.which("ssh") else "neither pcs nor ssh is installed on this node (install one of them)"
-    if not os.environ.get(PASSWORD):
-        return f"{PASSWORD}: not set (expected the password that the user hacluster has on all nodes, for pcs)"
-    return None
-
-
 def set_up_cluster(host: Host, wanted: WantedCluster, progress: Callable[[str], None]) -> None:
     """Set the cluster up and wait for its nodes. Raises UserError, CommandError."""
     names = tuple(node.name for node in wanted.description.nodes)
     if own_name(host, names) not in names:
         raise UserError(about(host.name(), f"not a node of the cluster (run this on one of {', '.join(names)})"))
-    reason = why_impossible(host)
-    if reason:
-        raise UserError(reason)
     if pcs.is_installed(host):
         _set_up_with_pcs(host, wanted, progress)
-    else:
+    elif host.which("ssh"):
         new_cluster_by_ssh.set_up_cluster(host, wanted, progress)
+    else:
+        raise UserError("neither pcs nor ssh is installed on this node (install one of them)")
     wait_for_nodes(host, names)
 
 
 def _set_up_with_pcs(host: Host, wanted: WantedCluster, progress: Callable[[str], None]) -> None:
+    if not os.environ.get(PASSWORD):
+        raise UserError(
+            f"{PASSWORD}: not set (expected the password that the user hacluster has on all nodes, for pcs)"
+        )
     progress("authenticate the nodes to each other")
     _run_pcs(host, auth_argv(wanted), given=f"{os.environ[PASSWORD]}\n")
     if apply_plan.read_live_corosync(host) is None:

@@ -23,8 +23,8 @@ from kvmha.features.apply import (
     node_processor,
 )
 from kvmha.features.apply import new_cluster_by_ssh as by_ssh
-from kvmha.features.apply.apply_description import ApplyOptions
 from kvmha.features.apply.apply_plan import WantedCluster
+from kvmha.features.apply.apply_steps import ApplyOptions
 from kvmha.features.apply.cluster_setup import SetupResult
 from kvmha.features.apply.host_preparation import CertificateOptions, HostPreparation, refuse
 from kvmha.features.apply.host_survey import BARE, MEMBER
@@ -77,23 +77,20 @@ def join_node(
 ) -> SetupResult:
     """ADD a described node to the cluster, or REPLACE its host. Raises UserError, ApplyError, CommandError."""
     with operate(host, f"node {verb}", details=node, is_dry_run=options.is_dry_run) as operation:
-        result = _plan_join(host, verb, node, path, options).run(path, certificates)
+        wanted = apply_description.read_wanted(host, path)
+        names = [each.name for each in wanted.description.nodes]
+        if node not in names:
+            raise UserError(about(path, f"{no_such('node', node, names)}"))
+        if node == own_name(host, names):
+            raise UserError(about(node, "is this host (run this on a member of the cluster)"))
+        apply_plan.refuse_foreign(host, wanted)
+        apply_description.refuse_check_errors(wanted, options)
+        live = LiveCluster(host, timeout=wanted.query_timeout_s)
+        live.require_status("run this on a member of the cluster")
+        hosts = HostPreparation(host, wanted.description, options)
+        result = NodeJoin(hosts, wanted, live, verb, node).run(path, certificates)
         operation.end(int(result.has_failed))
     return result
-
-
-def _plan_join(host: Host, verb: str, node: str, path: str, options: ApplyOptions) -> NodeJoin:
-    wanted = apply_description.read_wanted(host, path)
-    names = [each.name for each in wanted.description.nodes]
-    if node not in names:
-        raise UserError(about(path, f"{no_such('node', node, names)}"))
-    if node == own_name(host, names):
-        raise UserError(about(node, "is this host (run this on a member of the cluster)"))
-    apply_plan.refuse_foreign(host, wanted)
-    apply_description.refuse_check_errors(wanted, options)
-    live = LiveCluster(host, timeout=wanted.query_timeout_s)
-    live.require_status("run this on a member of the cluster")
-    return NodeJoin(HostPreparation(host, wanted.description, options), wanted, live, verb, node)
 
 
 class NodeJoin:
@@ -137,7 +134,7 @@ class NodeJoin:
                 self._start()
             if hosts.options.is_dry_run:
                 hosts.announce("apply the description")
-                return cluster_setup.SetupResult(plan=plan)
+                return SetupResult(plan=plan)
             new_cluster.wait_for_nodes(self._host, (node,), patience=self._wanted.description.timing.patience)
             result = cluster_setup.apply_and_prove(hosts, self._wanted)
             if lost := self._list_awaited(result):
@@ -243,7 +240,6 @@ class NodeJoin:
                         f"{node}: has the address {address} in the cluster (give the new host the "
                         "address of the old one)"
                     )
-        if node in listed:
             return
         # The ids of DRBD 9 follow from the order too.
         if list(described)[-1] != node:
@@ -274,14 +270,7 @@ class NodeJoin:
         hosts.authenticate_pcs()
         hosts.enable_sbd([node])
         if hosts.announce(f"make sure that {node} can be fenced"):
-            run = apply_steps.ApplyRun(
-                self._host,
-                self._wanted,
-                options.progress,
-                overwrite=options.overwrite,
-                overrides_check=options.overrides_check,
-            )
-            run.prepare_node(node)
+            apply_steps.ApplyRun(self._host, self._wanted, options).prepare_node(node)
         live = self._live.refresh_cib().records
         if self._wanted.description.pools and hosts.announce(f"prepare the pools on {node}"):
             pools = ClusterPools(self._live, self._wanted.description, options.progress)
