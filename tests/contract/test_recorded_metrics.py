@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from kvmha.cli.main import main
-from kvmha.features.metrics.samples import Samples, render
+from kvmha.features.metrics.samples import Samples, TextRenderer
 from kvmha.features.metrics.table import HISTOGRAM, METRICS
 from kvmha.policy.values.histogram import make_histogram
 from kvmha.tools.corosync import corosync_conf
@@ -128,7 +128,7 @@ def test_promtool_has_nothing_against_any_metric():
     for metric in METRICS:
         value = make_histogram((1.0,), [2.0]) if metric.kind == HISTOGRAM else 1
         samples.add(metric.name, value, *metric.labels)
-    done = promtool("check", "metrics", given=render(samples))
+    done = promtool("check", "metrics", given=TextRenderer().render(samples))
     assert dict(line.split(" ", 1) for line in done.stderr.splitlines()) == NAMES_OF_OTHERS
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from kvmha.features.metrics import ups_collector
-from kvmha.features.metrics.samples import Samples, render
+from kvmha.features.metrics.samples import Samples, TextRenderer
 from kvmha.store.files import POWER_ON_NOTES
 from tests.fakes import FakeHost
 from tests.sim import clusters, invariants, remedies
@@ -78,7 +78,7 @@ def test_the_metrics_have_the_ups_of_this_node():
     def collect():
         samples = Samples()
         ups_collector.collect(host, samples)
-        return [line for line in render(samples).splitlines() if not line.startswith("#")]
+        return [line for line in TextRenderer().render(samples).splitlines() if not line.startswith("#")]
 
     host = FakeHost()
     assert collect() == []

@@ -6,6 +6,7 @@ started a second time before it has ended.
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import sys
 from collections.abc import Callable, Mapping
@@ -40,12 +41,9 @@ def make_collectors(host: Host, libvirt: str = "auto") -> dict[str, Collector]:
         "yes": of_libvirt.collect,
         "no": lambda _host, _samples: None,
     }
-    try:
-        # On a busy node this takes longer than a collector has.
+    # On a busy node this takes longer than a collector has. The collector reports a failure.
+    with contextlib.suppress(LibvirtError):
         import_binding()
-    except LibvirtError:
-        # The collector says so.
-        pass
     if SITE_YAML.exists(host):
         # A single machine that stands by has no cluster, whose silence would be a fault.
         return {"libvirt": by_choice[libvirt], "protection": site_collector.collect_machine}

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from types import SimpleNamespace
 from typing import Any, Union
 
-from prometheus_client import CollectorRegistry, generate_latest
+from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, HistogramMetricFamily
 
 from kvmha.features.metrics.table import BY_NAME, COUNTER, HISTOGRAM
@@ -57,21 +58,9 @@ class TextRenderer:
         return "".join(text for _, text in self._last.values())
 
 
-def render(samples: Samples) -> str:
-    """Return the text for Prometheus."""
-    return TextRenderer().render(samples)
-
-
 def _format(name: str, values: Values) -> str:
-    class Collector:
-        """What the library asks for the metric."""
-
-        def collect(self) -> list[Any]:
-            """Return it."""
-            return [_family(name, values.items())]
-
-    registry: Any = CollectorRegistry(auto_describe=False)
-    registry.register(Collector())
+    # Of a registry, the library needs only this method.
+    registry: Any = SimpleNamespace(collect=lambda: [_family(name, values.items())])
     text: bytes = generate_latest(registry)
     return text.decode()
 

@@ -15,7 +15,7 @@ from kvmha.actions.status.pool_status import with_pools
 from kvmha.cluster.description.fields import Pool
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.metrics.protection_collector import add_pools
-from kvmha.features.metrics.samples import Samples, render
+from kvmha.features.metrics.samples import Samples, TextRenderer
 from kvmha.host import CommandError, CommandTimeout, Completed
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.disks.pools import READY, PoolDisk, PoolUse
@@ -85,7 +85,7 @@ def test_a_week_of_samples_gives_the_days_left_to_the_status_and_the_metrics():
     samples = Samples()
     node.ran = []
     add_pools(node.status(NAS), samples, now=node.wall_clock() + 60)
-    values = dict(line.split('{pool="nas"} ') for line in render(samples).splitlines() if line[0] != "#")
+    values = dict(line.split('{pool="nas"} ') for line in TextRenderer().render(samples).splitlines() if line[0] != "#")
     assert {name.removeprefix("kvmha_pool_"): float(value) for name, value in values.items()} == {
         "level": 0, "size_bytes": 1000, "used_bytes": 359, "used_ratio": 0.359, "promised_bytes": 1400, "disks": 1,
         "full_in_seconds": round(641 / 7 * 86_400), "sample_age_seconds": 60,

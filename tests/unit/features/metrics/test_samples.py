@@ -6,7 +6,7 @@ import pytest
 from prometheus_client import generate_latest
 
 from kvmha.features.metrics import samples as samples_module
-from kvmha.features.metrics.samples import Samples, TextRenderer, render
+from kvmha.features.metrics.samples import Samples, TextRenderer
 from kvmha.policy.values.histogram import make_histogram
 
 
@@ -15,7 +15,7 @@ def test_gauges_counters_and_histograms_are_written():
     samples.add("kvmha_migrations_total", 3, "web1", "moved")
     samples.add("kvmha_guest_running", True, 'web"1')
     samples.add("kvmha_outage_seconds", make_histogram((5.0, 10.0), [4, 8, 90]), "web1")
-    lines = [line for line in render(samples).splitlines() if not line.startswith("# HELP")]
+    lines = [line for line in TextRenderer().render(samples).splitlines() if not line.startswith("# HELP")]
     assert lines == [
         "# TYPE kvmha_guest_running gauge",
         'kvmha_guest_running{guest="web\\"1"} 1.0',
