@@ -58,7 +58,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
             lab.up(progress, package=args.package)
         say = _print_nothing if args.json else _print_step
         say(f"lab {args.name}: up after {host.now() - started_at:.0f} s")
-        outcome = Demo(host, lab, say, _print_no_row if args.json else _TimelinePrinter()).run()
+        outcome = Demo(host, lab, say, _print_nothing if args.json else _TimelinePrinter()).run()
     finally:
         # A lab that existed before, and that this run could not use, is left to its owner.
         if not args.keep and not (was_there and outcome is None):
@@ -88,15 +88,11 @@ class _TimelinePrinter:
         print(f"  {moment.at - cut_at:8.2f}  {moment.phase:<18}  {moment.subject:<6}  {moment.node}", flush=True)
 
 
-def _print_no_row(_moment: Moment, _cut_at: float) -> None:
-    pass
-
-
 def _print_step(text: str) -> None:
     print(f"* {text}", flush=True)
 
 
-def _print_nothing(_text: str) -> None:
+def _print_nothing(*_values: object) -> None:
     pass
 
 

@@ -243,11 +243,8 @@ def prepare_nodes(lab: Lab, files: dict[str, str]) -> None:
     """Give every node all that was rendered, and have it put its own files in place and set libvirt up."""
     archive = _pack_files(files, _make_certificates(lab, files), lab.host.wall_clock())
 
-    def do(name: str) -> str:
-        done = lab.run(
-            name, "sh", "-c", PREPARE, "kvmha-lab", NODE_FOLDER, name, timeout=PREPARE_TIMEOUT_S, given=archive
-        )
-        return done.out
+    def do(name: str) -> None:
+        lab.run(name, "sh", "-c", PREPARE, "kvmha-lab", NODE_FOLDER, name, timeout=PREPARE_TIMEOUT_S, given=archive)
 
     names = [node.name for node in lab.plan.nodes]
     calls = [functools.partial(do, name) for name in names]

@@ -167,12 +167,8 @@ class Demo:
         """Return the guests and the address that run on a node."""
         status = self._status()
         names = (*(guest.name for guest in self._lab.plan.guests), FLOATING_IP)
-        running = []
-        for name in names:
-            resource = status.resource(name) if status else None
-            if resource is not None and node in resource.nodes:
-                running.append(name)
-        return tuple(running)
+        resources = (status.resource(name) for name in names) if status else ()
+        return tuple(resource.name for resource in resources if resource is not None and node in resource.nodes)
 
     def _migrate_guest(self, observer: FailoverObserver) -> MigrationResult:
         source = self._find_node(GUEST)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from collections.abc import Callable
+from functools import partial
 
 import kvmha
 from kvmha.host import SIGKILL, Host
@@ -44,12 +44,12 @@ def write_callback(host: Host, plan: LabPlan, path: str, *, module: str, name: s
 
 def start(host: Host, plan: LabPlan, *argv: str, log: str) -> None:
     """Start an emulator."""
-    host.start("nsenter", f"--net={network.netns_path(plan.netns)}", "--", *argv, log=log, env={MARK: plan.folder})
+    host.start(*network.enter_argv(plan, *argv), log=log, env={MARK: plan.folder})
 
 
 def wait_listening(host: Host, plan: LabPlan, configuration: str, socket: str, *, log: str) -> None:
     """Wait until an emulator has its socket, ADDRESS:PORT. Raises LabError if it ends, or takes too long."""
-    argv = ("nsenter", f"--net={network.netns_path(plan.netns)}", "--", "ss", "-Hlntu")
+    argv = network.enter_argv(plan, "ss", "-Hlntu")
     for _ in host.poll(LISTEN_TIMEOUT_S, 0.3):
         if socket in host.run(*argv, timeout=network.IP_TIMEOUT_S).out.split():
             return
@@ -62,13 +62,13 @@ def wait_listening(host: Host, plan: LabPlan, configuration: str, socket: str, *
 def stop(host: Host, plan: LabPlan, configuration: str) -> None:
     """End an emulator; one that does not run is fine."""
     for pid in processes(host, plan, configuration):
-        host.kill(pid, SIGKILL, still=_is_emulator(host, plan, configuration, pid), wait=10.0)
+        host.kill(pid, SIGKILL, still=partial(_is_emulator, host, plan, configuration, pid), wait=10.0)
 
 
 def processes(host: Host, plan: LabPlan, configuration: str) -> list[int]:
     """Return the process id of an emulator, or nothing."""
-    return [pid for pid in host.pids() if _is_emulator(host, plan, configuration, pid)()]
+    return [pid for pid in host.pids() if _is_emulator(host, plan, configuration, pid)]
 
 
-def _is_emulator(host: Host, plan: LabPlan, configuration: str, pid: int) -> Callable[[], bool]:
-    return lambda: configuration in host.cmdline(pid) and nodes.has_lab_mark(host, pid, plan.folder)
+def _is_emulator(host: Host, plan: LabPlan, configuration: str, pid: int) -> bool:
+    return configuration in host.cmdline(pid) and nodes.has_lab_mark(host, pid, plan.folder)

@@ -10,6 +10,7 @@ import base64
 import hashlib
 import os
 import shutil
+from pathlib import Path
 
 from kvmha.host import CommandTimeout, Host
 from kvmha.lab import initramfs
@@ -135,7 +136,7 @@ def ensure_guest_files(host: Host, image: Image, progress: Progress) -> GuestFil
             draft = f"{image.guest}/draft"
             shutil.rmtree(draft, ignore_errors=True)
             os.makedirs(draft)
-            _write(f"{draft}/initrd", _pack_initramfs(host, image))
+            Path(draft, "initrd").write_bytes(_pack_initramfs(host, image))
             os.link(f"{image.guest}/vmlinuz", f"{draft}/vmlinuz")
             _test_boot(host, image, draft, progress)
             os.rename(draft, folder)
@@ -249,9 +250,7 @@ def parse_answer(line: str) -> ServiceAnswer | None:
 
 
 def _read_service() -> str:
-    path = os.path.join(os.path.dirname(os.path.abspath(__file__)), "guest_service.py")
-    with open(path, encoding="utf-8") as file:
-        return file.read()
+    return Path(__file__).with_name("guest_service.py").read_text(encoding="utf-8")
 
 
 def _recipe_hash() -> str:
@@ -276,7 +275,7 @@ def _pack_initramfs(host: Host, image: Image) -> bytes:
     ]
     modules = f"{image.guest}/modules"
     entries += [
-        initramfs.file_entry(f"modules/{name}", _read(f"{modules}/{name}")) for name in host.list_names(modules)
+        initramfs.file_entry(f"modules/{name}", Path(modules, name).read_bytes()) for name in host.list_names(modules)
     ]
     in_image = ("chroot", image.root)
     output = host.run(*in_image, "python3", "-IS", "-c", COLLECT, given=_read_service(), timeout=30.0).out.split()
@@ -298,7 +297,7 @@ def _copy_entry(image: Image, path: str) -> initramfs.Entry:
     name = f"usr{path}" if path.startswith(("/lib/", "/lib64/")) else path[1:]
     mode = status.st_mode & 0o777
     changed = int(status.st_mtime)
-    return initramfs.file_entry(name, _read(image.root + path), mode=mode, changed=changed)
+    return initramfs.file_entry(name, Path(image.root + path).read_bytes(), mode=mode, changed=changed)
 
 
 def has_whole_kvm(host: Host) -> bool:
@@ -350,13 +349,3 @@ def _boots(host: Host, image: Image, folder: str, accelerator: str) -> bool:
     except CommandTimeout:
         return False
     return BOOTED in done.out
-
-
-def _read(path: str) -> bytes:
-    with open(path, "rb") as file:
-        return file.read()
-
-
-def _write(path: str, content: bytes) -> None:
-    with open(path, "wb") as file:
-        file.write(content)

@@ -8,7 +8,8 @@ import tempfile
 from kvmha.host import CommandError, Host
 from kvmha.lab import image, redfish, uml, vagrant, vagrant_box
 from kvmha.lab.plan import CONTAINER, SIZES, UML, VAGRANT, LabPlan, cache_folder
-from kvmha.policy.values.units import GIB, MIB
+from kvmha.policy.values.units import GIB, KIB, MIB
+from kvmha.tools.linux.meminfo import parse_meminfo
 
 NODE_MEMORY = GIB
 LAB_SPACE = GIB
@@ -119,13 +120,10 @@ def capacity_error(host: Host, plan: LabPlan) -> str | None:
 
 def memory_error(meminfo: str, count: int, node_memory: int = NODE_MEMORY) -> str | None:
     """Tell that there is too little memory for that many nodes, from the text of /proc/meminfo, or return None."""
-    for line in meminfo.splitlines():
-        if line.startswith("MemAvailable:"):
-            available = int(line.split()[1]) * 1024
-            needed = count * node_memory
-            if available < needed:
-                has = f"{available / GIB:.1f}"
-                wants = f"{needed / GIB:.2g}"
-                remedy = "free some, or use fewer nodes" if count > min(SIZES) else "free some"
-                return f"only {has} GiB of memory available ({count} nodes need {wants}; {remedy})"
-    return None
+    available_kib = parse_meminfo(meminfo).get("MemAvailable")
+    needed = count * node_memory
+    if available_kib is None or available_kib * KIB >= needed:
+        return None
+    has = f"{available_kib * KIB / GIB:.1f}"
+    remedy = "free some, or use fewer nodes" if count > min(SIZES) else "free some"
+    return f"only {has} GiB of memory available ({count} nodes need {needed / GIB:.2g}; {remedy})"

@@ -12,6 +12,7 @@ import os
 import re
 import shutil
 from collections.abc import Callable
+from functools import partial
 
 from kvmha.host import CommandTimeout, Host
 from kvmha.lab import command_output, image_packages, initramfs
@@ -118,16 +119,16 @@ def disk_space_error(folder: str, needed: int) -> str | None:
 
 
 def _build_image(host: Host, image: Image, progress: Progress) -> None:
-    reason = disk_space_error(image.folder, IMAGE_SPACE)
-    if reason:
-        raise LabError(f"{reason}; free some space, or set another folder in KVMHA_LAB_CACHE")
+    require_cache_space(image.folder, IMAGE_SPACE)
     draft = Image(suite=image.suite, folder=f"{cache_folder()}/building-{image.suite}")
     log = f"{cache_folder()}/{image.suite}.log"
     shutil.rmtree(draft.folder, ignore_errors=True)
     os.makedirs(draft.folder)
     try:
-        host.write(f"{draft.folder}/customize", image_packages.customize_script(image.suite), mode=0o755)
-        _bootstrap(host, draft, log, progress)
+        customize = f"{draft.folder}/customize"
+        host.write(customize, image_packages.customize_script(image.suite), mode=0o755)
+        argv = image_packages.mmdebstrap_argv(draft.suite, draft.root, customize, read_apt_options(host))
+        run_build(host, argv, log, partial(progress, "image"), product=f"image ({draft.suite})", builder="mmdebstrap")
         progress("image", "setting up")
         for path, text in image_packages.FILES.items():
             host.write(f"{draft.root}{path}", text)
@@ -150,16 +151,23 @@ def _remove_old_images(host: Host, image: Image) -> None:
             shutil.rmtree(folder)
 
 
-def _bootstrap(host: Host, draft: Image, log: str, progress: Progress) -> None:
-    argv = image_packages.mmdebstrap_argv(draft.suite, draft.root, f"{draft.folder}/customize", read_apt_options(host))
+def require_cache_space(folder: str, needed: int) -> None:
+    """Raise LabError if the cache has too little space for a build."""
+    if reason := disk_space_error(folder, needed):
+        raise LabError(f"{reason}; free some space, or set another folder in KVMHA_LAB_CACHE")
+
+
+def run_build(
+    host: Host, argv: tuple[str, ...], log: str, report: Callable[[str], None], *, product: str, builder: str
+) -> None:
+    """Run a command that calls mmdebstrap, and report its steps. Raises LabError, which names product and builder."""
     reader = ProgressReader()
     with open(log, "w", encoding="utf-8") as file:
 
         def each(line: str) -> None:
             file.write(line + "\n")
-            step = reader.read(line)
-            if step:
-                progress("image", step)
+            if step := reader.read(line):
+                report(step)
 
         try:
             code = command_output.run_by_line(
@@ -167,13 +175,11 @@ def _bootstrap(host: Host, draft: Image, log: str, progress: Progress) -> None:
             )
         except CommandTimeout as error:
             raise LabError(
-                f"the nodes' image ({draft.suite}) was not built within {BUILD_TIMEOUT_S:g} s"
+                f"the nodes' {product} was not built within {BUILD_TIMEOUT_S:g} s"
                 f" (check whether the Debian mirror is slow, then try again; log: {log})"
             ) from error
     if code != 0:
-        raise LabError(
-            f"the nodes' image ({draft.suite}) was not built: {reader.error or 'mmdebstrap failed'} (log: {log})"
-        )
+        raise LabError(f"the nodes' {product} was not built: {reader.error or f'{builder} failed'} (log: {log})")
 
 
 class ProgressReader:

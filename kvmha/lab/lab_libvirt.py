@@ -72,22 +72,8 @@ def start(host: Host, plan: LabPlan) -> None:
         return
     for path, text in FILES.items():
         host.write(f"{folder(plan)}/{path}", text)
-    host.start(
-        "nsenter",
-        f"--net={network.netns_path(plan.netns)}",
-        "--",
-        "unshare",
-        "--mount",
-        "--propagation",
-        "private",
-        "sh",
-        "-c",
-        START,
-        "kvmha-lab-libvirt",
-        folder(plan),
-        log=f"{plan.folder}/libvirt.log",
-        env={MARK: plan.folder},
-    )
+    argv = ("unshare", "--mount", "--propagation", "private", "sh", "-c", START, "kvmha-lab-libvirt", folder(plan))
+    host.start(*network.enter_argv(plan, *argv), log=f"{plan.folder}/libvirt.log", env={MARK: plan.folder})
     if not any(is_answering(host, plan) for _ in host.poll(START_TIMEOUT_S, 0.2)):
         raise LabError(f"libvirtd did not answer within {START_TIMEOUT_S:.0f} s (log: {plan.folder}/libvirt.log)")
     _define_networks(host, plan)

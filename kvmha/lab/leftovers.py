@@ -7,7 +7,7 @@ carries the lab's mark in its environment.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from functools import partial
 
 from kvmha.host import SIGKILL, CommandError, Host
 from kvmha.lab import network, nodes
@@ -31,7 +31,7 @@ def processes(host: Host, plan: LabPlan) -> list[int]:
     """Return the ids of all processes of the lab but our own and those above us."""
     spared = _ancestors(host)
     held = {network.netns_id(name) for name in namespaces(host, plan)}
-    return [pid for pid in host.pids() if pid not in spared and _is_lab_process(host, plan, pid, held)()]
+    return [pid for pid in host.pids() if pid not in spared and _is_lab_process(host, plan, pid, held)]
 
 
 def remove(host: Host, plan: LabPlan) -> None:
@@ -42,7 +42,7 @@ def remove(host: Host, plan: LabPlan) -> None:
         if host.now() > deadline:
             raise CommandError((f"process {pids[0]}",), f"of the lab {plan.name} does not end")
         for pid in pids:
-            host.kill(pid, SIGKILL, still=_is_lab_process(host, plan, pid, held), wait=KILL_TIMEOUT_S)
+            host.kill(pid, SIGKILL, still=partial(_is_lab_process, host, plan, pid, held), wait=KILL_TIMEOUT_S)
             host.wait(pid, timeout=0.0)
     for node in plan.machines:
         network.unplug(host, plan, node)
@@ -51,18 +51,15 @@ def remove(host: Host, plan: LabPlan) -> None:
     network.remove_netns_folder(host)
 
 
-def _is_lab_process(host: Host, plan: LabPlan, pid: int, held: set[tuple[int, int] | None]) -> Callable[[], bool]:
-    def still() -> bool:
-        netns = nodes.netns_of(pid)
-        if netns is None or not host.cmdline(pid):
-            return False
-        return (
-            netns in held
-            or nodes.has_lab_mark(host, pid, plan.folder)
-            or any(nodes.in_cgroup(host, node, pid) for node in plan.machines)
-        )
-
-    return still
+def _is_lab_process(host: Host, plan: LabPlan, pid: int, held: set[tuple[int, int] | None]) -> bool:
+    netns = nodes.netns_of(pid)
+    if netns is None or not host.cmdline(pid):
+        return False
+    return (
+        netns in held
+        or nodes.has_lab_mark(host, pid, plan.folder)
+        or any(nodes.in_cgroup(host, node, pid) for node in plan.machines)
+    )
 
 
 def _ancestors(host: Host) -> set[int]:

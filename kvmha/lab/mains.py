@@ -16,12 +16,12 @@ def is_outlet_on(host: Host, plan: LabPlan, strip: str, outlet: int) -> bool:
 
 def set_outlet(host: Host, plan: LabPlan, strip: str, outlet: int, *, is_on: bool) -> None:
     """Record that an outlet is on or off."""
-    _set_mark(host, _off_mark(plan, strip, outlet), is_set=not is_on)
+    set_mark(host, _off_mark(plan, strip, outlet), is_set=not is_on)
 
 
 def set_unplugged(host: Host, node: NodePlan, *, is_unplugged: bool) -> None:
     """Record that a node's cables are pulled, or plugged in again."""
-    _set_mark(host, f"{node.folder}/unplugged", is_set=is_unplugged)
+    set_mark(host, f"{node.folder}/unplugged", is_set=is_unplugged)
 
 
 def has_mains(host: Host, plan: LabPlan, node: NodePlan) -> bool:
@@ -34,7 +34,8 @@ def _off_mark(plan: LabPlan, strip: str, outlet: int) -> str:
     return f"{plan.folder}/strip-{strip}/outlet-{outlet}-off"
 
 
-def _set_mark(host: Host, path: str, *, is_set: bool) -> None:
+def set_mark(host: Host, path: str, *, is_set: bool) -> None:
+    """Make or remove an empty file."""
     if is_set:
         host.write(path, "")
     else:

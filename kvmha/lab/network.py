@@ -136,6 +136,11 @@ def netns_path(name: str) -> str:
     return f"{NETNS_FOLDER}/{name}"
 
 
+def enter_argv(plan: LabPlan, *argv: str) -> tuple[str, ...]:
+    """Return the command that runs a command in the namespace of the lab."""
+    return ("nsenter", f"--net={netns_path(plan.netns)}", "--", *argv)
+
+
 def netns_id(name: str) -> tuple[int, int] | None:
     """Return device and inode of a namespace, by which /proc/PID/ns/net tells who is in it; None if it is gone."""
     try:

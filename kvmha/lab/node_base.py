@@ -5,9 +5,12 @@ To switch a node on later, the BMC needs only the folder of the lab.
 
 from __future__ import annotations
 
+import json
+
 from kvmha.host import Host
 from kvmha.lab.plan import LabPlan
 from kvmha.record import Record, plain
+from kvmha.store.decoding import from_plain
 
 
 class NodeBase(Record):
@@ -23,14 +26,9 @@ class NodeBase(Record):
 
 def write_node_base(host: Host, plan: LabPlan, base: NodeBase) -> None:
     """Write down what the nodes of a lab are started from."""
-    import json
-
     host.write(f"{plan.folder}/ground.json", json.dumps(plain(base)))
 
 
 def read_node_base(host: Host, plan: LabPlan) -> NodeBase:
     """Return what the nodes of a lab are started from. Raises OSError."""
-    import json
-
-    values = json.loads(host.read(f"{plan.folder}/ground.json"))
-    return NodeBase(layers=tuple(values["layers"]), kvm=values["kvm"], kernel=values.get("kernel", ""))
+    return from_plain(NodeBase, json.loads(host.read(f"{plan.folder}/ground.json")))

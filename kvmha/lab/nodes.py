@@ -11,7 +11,7 @@ whoever fences waits for the answer.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from functools import partial
 
 from kvmha.host import SIGKILL, CommandError, CommandTimeout, Host
 from kvmha.lab import container, network
@@ -62,9 +62,9 @@ def stop(host: Host, plan: LabPlan, node: NodePlan) -> None:
             raise CommandError((f"node {node.name}",), f"did not power off within {DEATH_TIMEOUT_S:g} s")
         first = leader(host, plan, node)
         if first is not None:
-            host.kill(first, SIGKILL, still=_is_leader(host, plan, node, first), wait=DEATH_TIMEOUT_S)
+            host.kill(first, SIGKILL, still=partial(_is_leader, host, plan, node, first), wait=DEATH_TIMEOUT_S)
         for pid in pids:
-            still = _is_node_process(host, plan, node, pid)
+            still = partial(_is_node_process, host, plan, node, pid)
             # Signal 0 only waits: a supervisor that has lost its leader removes what it made in /run/systemd, and goes.
             # What has no leader, because it came no further, does not go by itself.
             if first is None or not host.kill(pid, 0, still=still, wait=SUPERVISOR_TIMEOUT_S):
@@ -100,7 +100,7 @@ def processes(host: Host, plan: LabPlan, node: NodePlan) -> list[int]:
 
         pid = vagrant.find_process(host, node)
         return [] if pid is None else [pid]
-    return [pid for pid in host.pids() if _is_node_process(host, plan, node, pid)()]
+    return [pid for pid in host.pids() if _is_node_process(host, plan, node, pid)]
 
 
 def processes_in_network(host: Host, node: NodePlan) -> list[int]:
@@ -171,24 +171,20 @@ def has_lab_mark(host: Host, pid: int, folder: str) -> bool:
     return f"{MARK}={folder}".encode() in environment
 
 
-def _is_leader(host: Host, plan: LabPlan, node: NodePlan, pid: int) -> Callable[[], bool]:
-    return lambda: leader(host, plan, node) == pid
+def _is_leader(host: Host, plan: LabPlan, node: NodePlan, pid: int) -> bool:
+    return leader(host, plan, node) == pid
 
 
-def _is_node_process(host: Host, plan: LabPlan, node: NodePlan, pid: int) -> Callable[[], bool]:
-    """Return what tells whether a process is of the node; before it has entered its cgroup, its arguments tell."""
+def _is_node_process(host: Host, plan: LabPlan, node: NodePlan, pid: int) -> bool:
+    """Tell whether a process is of the node; before it has entered its cgroup, its arguments tell."""
+    if plan.kernel == VAGRANT:
+        from kvmha.lab import vagrant
 
-    def still() -> bool:
-        if plan.kernel == VAGRANT:
-            from kvmha.lab import vagrant
-
-            return vagrant.is_machine(host, node, pid)
-        if in_cgroup(host, node, pid):
-            # A zombie has no arguments, and is not waited for here.
-            return bool(host.cmdline(pid))
-        return f"{node.folder}/root" in host.cmdline(pid) and has_lab_mark(host, pid, plan.folder)
-
-    return still
+        return vagrant.is_machine(host, node, pid)
+    if in_cgroup(host, node, pid):
+        # A zombie has no arguments, and is not waited for here.
+        return bool(host.cmdline(pid))
+    return f"{node.folder}/root" in host.cmdline(pid) and has_lab_mark(host, pid, plan.folder)
 
 
 def netns_of(pid: int) -> tuple[int, int] | None:

@@ -12,8 +12,6 @@ from kvmha.errors import UserError
 from kvmha.policy.values.formats import format_list
 from kvmha.record import Record
 
-pass
-
 SUITES = ("bookworm", "trixie", "forky")
 CONTAINER = "container"
 UML = "uml"

@@ -58,10 +58,7 @@ def _lock(host: Host, node: NodePlan) -> Lock:
 
 def set_dead(host: Host, node: NodePlan, *, is_dead: bool) -> None:
     """Have a node stay off whoever switches it on, as a broken server does; or end that."""
-    if is_dead:
-        host.write(_dead_mark(node), "")
-    else:
-        host.remove(_dead_mark(node))
+    mains.set_mark(host, _dead_mark(node), is_set=is_dead)
 
 
 def _dead_mark(node: NodePlan) -> str:

@@ -16,6 +16,7 @@ import re
 import stat
 import sys
 import zlib
+from pathlib import Path
 
 from kvmha.host import Host
 from kvmha.lab import initramfs, network, shell_client, shell_service, xstate
@@ -176,7 +177,7 @@ def start(host: Host, plan: LabPlan, node: NodePlan, base: NodeBase, *, env: dic
     """Let a node that is plugged in boot; ``env`` marks its processes as those of the lab."""
     os.makedirs(f"{node.folder}/root", exist_ok=True)
     _make_disks(host, node)
-    _write(f"{node.folder}/initrd", _make_initrd(plan, node, base))
+    Path(node.folder, "initrd").write_bytes(_make_initrd(plan, node, base))
     host.write(f"{node.folder}/start", START, mode=0o755)
     xstate.build_library(host, f"{node.folder}/xstate.so")
     host.start(
@@ -265,7 +266,7 @@ def install_settings(host: Host, image: Image, layer: str) -> None:
     os.makedirs(f"{layer}{PROFILES}", exist_ok=True)
     for name in host.list_names(f"{image.root}{PROFILES}"):
         path = f"{image.root}{PROFILES}/{name}"
-        if os.path.isfile(path) and CONFINES_NOTHING.search(_read(path)):
+        if os.path.isfile(path) and CONFINES_NOTHING.search(Path(path).read_bytes()):
             # To overlayfs, the character device 0:0 is a deleted file.
             os.mknod(f"{layer}{PROFILES}/{name}", stat.S_IFCHR)
 
@@ -274,7 +275,8 @@ def install_drbd_modules(image: Image, source: str, layer: str) -> None:
     """Put the modules of a folder into the layer of a lab, where they come before the kernel's own. Raises LabError."""
     (release,) = os.listdir(f"{root_layers(image)[0]}/usr/lib/modules")
     modules = {
-        os.path.basename(path): _read(path) for path in glob.glob(f"{glob.escape(source)}/**/*.ko", recursive=True)
+        os.path.basename(path): Path(path).read_bytes()
+        for path in glob.glob(f"{glob.escape(source)}/**/*.ko", recursive=True)
     }
     for name in DRBD_MODULES:
         if f"vermagic={release} ".encode() not in modules.get(name, b""):
@@ -282,7 +284,7 @@ def install_drbd_modules(image: Image, source: str, layer: str) -> None:
             raise LabError(f"--drbd-module: {source}: {name} {problem} (expected one for User Mode Linux {release})")
     os.makedirs(f"{layer}/usr/lib/modules/{release}/updates")
     for name, content in modules.items():
-        _write(f"{layer}/usr/lib/modules/{release}/updates/{name}", content)
+        Path(f"{layer}/usr/lib/modules/{release}/updates/{name}").write_bytes(content)
 
 
 def guest_xml(guest: GuestPlan, *, suite: str, kvm: bool = False) -> str:
@@ -305,8 +307,7 @@ def guest_memory_mib(guest: GuestPlan) -> int:
 
 def install_shell_service(host: Host, folder: str, interface: str) -> None:
     """Put into the layer of a lab what a node needs to be reached, by its interface of that name."""
-    with open(shell_service.__file__, encoding="utf-8") as file:
-        host.write(f"{folder}{PROGRAM}", file.read())
+    host.write(f"{folder}{PROGRAM}", Path(shell_service.__file__).read_text(encoding="utf-8"))
     units = f"{folder}/etc/systemd/system"
     host.write(f"{units}/{UNIT}", UNIT_TEXT.format(interface=interface))
     os.makedirs(f"{units}/sysinit.target.wants", exist_ok=True)
@@ -315,17 +316,8 @@ def install_shell_service(host: Host, folder: str, interface: str) -> None:
 
 def enter_argv(plan: LabPlan, node: NodePlan, argv: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command that runs a command in a node."""
-    return (
-        "nsenter",
-        f"--net={network.netns_path(plan.netns)}",
-        "--",
-        sys.executable,
-        "-IS",
-        os.path.abspath(shell_client.__file__),
-        node.management,
-        str(shell_service.PORT),
-        *argv,
-    )
+    client = (sys.executable, "-IS", os.path.abspath(shell_client.__file__))
+    return network.enter_argv(plan, *client, node.management, str(shell_service.PORT), *argv)
 
 
 def qemu_processes(host: Host, plan: LabPlan, node: NodePlan) -> list[tuple[str, ...]]:
@@ -383,7 +375,7 @@ def _make_initrd(plan: LabPlan, node: NodePlan, base: NodeBase) -> bytes:
         initramfs.folder_entry("proc"),
         initramfs.folder_entry("sys"),
         initramfs.file_entry("init", setup.encode(), mode=0o755),
-        initramfs.file_entry("bin/busybox", _read(f"{base.layers[-1]}/bin/busybox"), mode=0o755),
+        initramfs.file_entry("bin/busybox", Path(base.layers[-1], "bin/busybox").read_bytes(), mode=0o755),
     ]
     folder = initramfs.module_folder(base.layers[-2])
     if folder is None:
@@ -394,13 +386,3 @@ def _make_initrd(plan: LabPlan, node: NodePlan, base: NodeBase) -> bytes:
     modules = initramfs.modules(folder, MODULES)
     entries += [initramfs.file_entry(f"modules/{n:02d}-{name}", content) for n, (name, content) in enumerate(modules)]
     return initramfs.cpio(entries)
-
-
-def _read(path: str) -> bytes:
-    with open(path, "rb") as file:
-        return file.read()
-
-
-def _write(path: str, content: bytes) -> None:
-    with open(path, "wb") as file:
-        file.write(content)

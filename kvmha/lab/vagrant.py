@@ -166,19 +166,23 @@ def make_machines(host: Host, plan: LabPlan, box: VagrantBox, *, kvm: bool, prog
 def run_vagrant(host: Host, plan: LabPlan, *words: str, progress: Progress, phase: str = "machines") -> None:
     """Run vagrant(1) for the machines of a lab, and tell what it says. Raises LabError, CommandError."""
     last: list[str] = []
+    begun = host.now()
 
     def each(line: str) -> None:
+        # A line that is written over and over, as on a terminal, counts by its end.
+        line = line.rpartition("\x1b[K")[2]
+        with open(f"{plan.folder}/vagrant.log", "a", encoding="utf-8") as file:
+            file.write(f"{host.now() - begun:7.1f} {line}\n")
         text = line.strip()
         if text and not NO_REASON.match(text):
             last[:] = [*last[-4:], RAISED_AT.sub("", text.removeprefix("==> "))]
             progress(phase, last[-1])
 
-    log = _log_lines(host, f"{plan.folder}/vagrant.log", each)
     try:
         code = command_output.run_by_line(
             host,
             *argv(plan, *words),
-            on_line=log,
+            on_line=each,
             timeout_s=CHECK_INTERVAL_S,
             env=environment(plan),
             is_alive=_make_alive_check(host, plan),
@@ -223,7 +227,7 @@ def _machine_names(plan: LabPlan) -> tuple[str, ...]:
 
 def argv(plan: LabPlan, *words: str) -> tuple[str, ...]:
     """Return the command that runs vagrant(1) where it reaches the machines of a lab."""
-    return ("nsenter", f"--net={network.netns_path(plan.netns)}", "--", "vagrant", *words)
+    return network.enter_argv(plan, "vagrant", *words)
 
 
 def environment(plan: LabPlan) -> dict[str, str]:
@@ -297,17 +301,3 @@ def _save_logs(host: Host, plan: LabPlan) -> str:
 
 def _settings_file(plan: LabPlan) -> str:
     return f"{plan.folder}/vagrant/lab.yaml"
-
-
-def _log_lines(host: Host, path: str, each: Callable[[str], None]) -> Callable[[str], None]:
-    """Return what also writes each line to a log, with the seconds since the command began."""
-    begun = host.now()
-
-    def both(line: str) -> None:
-        # A line that is written over and over, as on a terminal, counts by its end.
-        line = line.rpartition("\x1b[K")[2]
-        with open(path, "a", encoding="utf-8") as file:
-            file.write(f"{host.now() - begun:7.1f} {line}\n")
-        each(line)
-
-    return both

@@ -7,12 +7,18 @@ from __future__ import annotations
 
 import os
 import shutil
+from functools import partial
 
-from kvmha.host import CommandTimeout, Host, data_files
-from kvmha.lab import command_output, image_packages
-from kvmha.lab.image import BUILD_TIMEOUT_S, Progress, ProgressReader, disk_space_error, isolated_argv, proxies
+from kvmha.host import Host, data_files
+from kvmha.lab import image_packages
+from kvmha.lab.image import (
+    BUILD_TIMEOUT_S,
+    Progress,
+    require_cache_space,
+    run_build,
+)
 from kvmha.lab.lock import Lock
-from kvmha.lab.plan import LabError, cache_folder
+from kvmha.lab.plan import cache_folder
 from kvmha.policy.values.units import GIB
 from kvmha.record import Record
 
@@ -53,9 +59,7 @@ def ensure_box(host: Host, suite: str, progress: Progress) -> VagrantBox:
 
 
 def _build_box(host: Host, box: VagrantBox, progress: Progress) -> None:
-    reason = disk_space_error(box.folder, BOX_SPACE)
-    if reason:
-        raise LabError(f"{reason}; free some space, or set another folder in KVMHA_LAB_CACHE")
+    require_cache_space(box.folder, BOX_SPACE)
     draft = f"{cache_folder()}/building-box-{box.suite}"
     log = f"{cache_folder()}/box-{box.suite}.log"
     shutil.rmtree(draft, ignore_errors=True)
@@ -71,34 +75,11 @@ def _build_box(host: Host, box: VagrantBox, progress: Progress) -> None:
             files,
             *image_packages.box_packages(box.suite),
         )
-        _run_build(host, argv, log, progress)
+        run_build(host, argv, log, partial(progress, "box"), product="Vagrant box", builder="its build")
         _remove_old_boxes(host, box)
         os.rename(f"{draft}/box", box.folder)
     finally:
         shutil.rmtree(draft, ignore_errors=True)
-
-
-def _run_build(host: Host, argv: tuple[str, ...], log: str, progress: Progress) -> None:
-    reader = ProgressReader()
-    with open(log, "w", encoding="utf-8") as file:
-
-        def each(line: str) -> None:
-            file.write(line + "\n")
-            step = reader.read(line)
-            if step:
-                progress("box", step)
-
-        try:
-            code = command_output.run_by_line(
-                host, *isolated_argv(*argv), on_line=each, timeout_s=BUILD_TIMEOUT_S, env=proxies()
-            )
-        except CommandTimeout as error:
-            raise LabError(
-                f"the nodes' Vagrant box was not built within {BUILD_TIMEOUT_S:g} s"
-                f" (check whether the Debian mirror is slow, then try again; log: {log})"
-            ) from error
-    if code != 0:
-        raise LabError(f"the nodes' Vagrant box was not built: {reader.error or 'its build failed'} (log: {log})")
 
 
 def _remove_old_boxes(host: Host, box: VagrantBox) -> None:

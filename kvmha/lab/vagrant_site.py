@@ -86,9 +86,8 @@ def write_site(host: Host, plan: LabPlan, folder: str, own: str, *, kvm: bool, h
         for name, text in render_networkd(node).items():
             host.write(f"{files}/nodes/{node.name}/etc/systemd/network/{name}", text)
     if plan.quorum_device:
-        texts = {"10-mgmt.network": f"[Match]\nName=eth3\n{WITHOUT_CARRIER}Address={quorum_address()}/24\n"}
-        for name, text in texts.items():
-            host.write(f"{files}/nodes/{QUORUM_DEVICE}/etc/systemd/network/{name}", text)
+        text = f"[Match]\nName=eth3\n{WITHOUT_CARRIER}Address={quorum_address()}/24\n"
+        host.write(f"{files}/nodes/{QUORUM_DEVICE}/etc/systemd/network/10-mgmt.network", text)
         # Nobody makes certificates for machines that live for an hour.
         host.write(f"{files}/nodes/{QUORUM_DEVICE}/etc/default/corosync-qnetd", 'COROSYNC_QNETD_OPTIONS="-s off"\n')
     host.write(f"{files}/cluster.yaml", describe_cluster(plan, has_bmc=has_bmc, is_emulated=not kvm), mode=0o600)
