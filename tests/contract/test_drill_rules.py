@@ -7,7 +7,8 @@ import subprocess
 
 import pytest
 
-from kvmha.features.drill import faults
+from kvmha.features.drill.faults import node_fault
+from kvmha.features.drill.faults.network import CUT_AND_HEAL
 from kvmha.host import Host
 from tests.contract.namespaces import PYTHON, Machine, Switch
 from tests.unit.features.drill.faults.test_node_fault import Node, fault, furnish
@@ -81,7 +82,9 @@ def struck(network):
             network[NODE].run(*argv, check=check)
 
     def strike(name):
-        made.append(faults.plan_fault(described, "n2", fault(name, links=("0",) if name.startswith("link-") else ())))
+        made.append(
+            node_fault.plan_fault(described, "n2", fault(name, links=("0",) if name.startswith("link-") else ()))
+        )
         network[NODE].run(*made[0].act, given=made[0].given)
         return undo
 
@@ -113,7 +116,7 @@ def test_a_node_cuts_itself_off_when_the_others_do_and_no_sooner(tmp_path, awk):
         pytest.skip(f"{awk} is not installed")
     (tmp_path / "awk").symlink_to(program)
     path = f"{tmp_path}:{os.environ['PATH']}"
-    argv = ["unshare", "--net", "sh", "-c", WATCHED, "watched", faults.network.CUT_AND_HEAL]
+    argv = ["unshare", "--net", "sh", "-c", WATCHED, "watched", CUT_AND_HEAL]
     done = subprocess.run(argv, env={"PATH": path}, capture_output=True, text=True, timeout=60, check=False)
     assert done.stdout.split("\n") == ["waits", "table inet t", "healed", ""], done.stderr
 
@@ -122,7 +125,7 @@ def test_a_node_that_cannot_wait_does_not_cut_itself_off(tmp_path):
     (tmp_path / "awk").write_text("#!/bin/sh\nexit 2\n")
     (tmp_path / "awk").chmod(0o755)
     script = 'echo "table inet t { }" | sh -c "$1" cut 1 0 t; nft list tables; echo end'
-    argv = ["unshare", "--net", "sh", "-c", script, "watched", faults.network.CUT_AND_HEAL.replace("nft delete", ": ")]
+    argv = ["unshare", "--net", "sh", "-c", script, "watched", CUT_AND_HEAL.replace("nft delete", ": ")]
     path = f"{tmp_path}:{os.environ['PATH']}"
     done = subprocess.run(argv, env={"PATH": path}, capture_output=True, text=True, timeout=60, check=False)
     assert done.stdout == "end\n", done.stderr

@@ -11,7 +11,8 @@ import pytest
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import GUEST, NODE
-from kvmha.features.drill import catalogue, drill_statistics, faults
+from kvmha.features.drill import catalogue, drill_statistics
+from kvmha.features.drill.faults.plan import NFT_TABLE
 from kvmha.lab.guest import domain_xml
 from kvmha.record import plain
 from kvmha.store.files import DRILL_CONF, DRILL_FAULT, DRILL_RECORDS, OUTAGES
@@ -153,7 +154,7 @@ def test_a_cut_link_heals_although_the_runner_was_killed(drill):
     said = drill.cluster.run(
         RUNNER, "bash", "-c", KILLED.format(gates=gates, folder=DRILL_RECORDS.path), timeout=120, ok=None
     ).out
-    rules = ("nft", "list", "table", "inet", faults.NFT_TABLE)
+    rules = ("nft", "list", "table", "inet", NFT_TABLE)
     assert drill.cluster.run(TARGET, *rules, ok=None).rc == 0, f"it was killed before it had done anything: {said}"
     gone = lambda: drill.cluster.run(TARGET, *rules, ok=None).rc != 0  # noqa: E731
     drill.cluster.wait("the target takes the rule away by itself", gone, limit=60)
@@ -405,7 +406,7 @@ def test_a_drill_that_is_aborted_is_undone_and_says_so(drill, state, hold):
     assert json.loads(said.splitlines()[0])["drill"].endswith("-link-cut"), "the other nodes hear of it"
     assert "ending the drill" in said
     assert "no drill is running" in said
-    rules = ("nft", "list", "table", "inet", faults.NFT_TABLE)
+    rules = ("nft", "list", "table", "inet", NFT_TABLE)
     assert drill.cluster.run(TARGET, *rules, ok=None).rc != 0
     outcome = json.loads(drill.cluster.run(RUNNER, "cat", "/tmp/drill.json").out)
     assert (outcome["result"], outcome["breaches"]) == ("aborted", [])
@@ -474,7 +475,7 @@ def test_a_second_copy_of_a_guest_ends_a_drill_at_once(drill):
     assert outcome["result"] == "broken", outcome["said"]
     assert any(f"guest {guest} " in each["subject"] for each in outcome["breaches"]), outcome["breaches"]
     note_time("the drill", outcome["took_s"], 150)
-    assert cluster.run(TARGET, "nft", "list", "table", "inet", faults.NFT_TABLE, ok=None).rc != 0
+    assert cluster.run(TARGET, "nft", "list", "table", "inet", NFT_TABLE, ok=None).rc != 0
     journal_of = ("journalctl", "--identifier=kvmha", "--output=json", "--no-pager", f"--since=@{begun}")
     told = [json.loads(line) for line in cluster.run(RUNNER, *journal_of).out.splitlines()]
     assert "drill-broken" in {each.get("KVMHA_ALERT_KIND") for each in told}

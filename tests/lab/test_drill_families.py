@@ -8,7 +8,8 @@ import pytest
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import CLUSTER, LEFT
-from kvmha.features.drill import catalogue, faults
+from kvmha.features.drill import catalogue
+from kvmha.features.drill.faults.plan import NFT_TABLE
 from kvmha.store.files import DRILL_RECORDS
 from tests.lab.test_drill import GATES, RUNNER, TARGET, drill, fencing_tried
 from tests.places import FAULT_STATES
@@ -67,7 +68,7 @@ def test_every_drill_that_a_container_can_do_ends_as_it_should(drill, name):
 
 
 STAY_APART = f"""\
-until nft list tables | grep -q {faults.NFT_TABLE}; do sleep 1; done
+until nft list tables | grep -q {NFT_TABLE}; do sleep 1; done
 nft 'table inet apart {{ chain in {{ type filter hook input priority 0; udp dport 5405-5412 drop; }}; }}'
 sleep 60
 nft delete table inet apart
@@ -89,7 +90,7 @@ def nothing_left(cluster):
     """Check that no node shows that there ever was a drill."""
     for node in cluster.nodes:
         assert not cluster.run(node, "ls", *FAULT_STATES, ok=None).out
-        assert faults.NFT_TABLE not in cluster.run(node, "nft", "list", "tables").out
+        assert NFT_TABLE not in cluster.run(node, "nft", "list", "tables").out
         units = cluster.run(node, "systemctl", "list-units", "--all", "--plain", "--no-legend", "kvmha-drill-*").out
         assert not units.strip(), f"{node}: {units}"
         stopped = cluster.run(node, "sh", "-c", "ps -eo stat,comm | grep '^T' || true").out

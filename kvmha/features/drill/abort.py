@@ -8,7 +8,8 @@ from functools import partial
 from kvmha.actions.command_frame.frame import record_task
 from kvmha.cluster.downtime import drill_store
 from kvmha.errors import UserError
-from kvmha.features.drill import faults, orphaned
+from kvmha.features.drill import orphaned
+from kvmha.features.drill.faults import node_fault
 from kvmha.host import SIGTERM, Host
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
@@ -34,7 +35,7 @@ class AbortResult(Record):
 def abort_drill(host: Host, report: Callable[[str], None]) -> AbortResult:
     """End the runner, and revert all faults. Raises UserError, CommandError."""
     # Before the task is written, which the fault may hold up.
-    own_faults = faults.revert_fault(host)
+    own_faults = node_fault.revert_fault(host)
     for name in own_faults:
         report(f"reverted on this node: {name}")
     if not own_faults and not lock.is_held(host) and not drill_store.find_unfinished(host):
@@ -70,7 +71,7 @@ def _end_runner(host: Host, own_faults: tuple[str, ...], report: Callable[[str],
 
 def plan_abort(host: Host, report: Callable[[str], None]) -> AbortResult:
     """Return what an abort would do; nothing is changed. Raises UserError."""
-    own_faults = faults.find_fault(host)
+    own_faults = node_fault.find_fault(host)
     ended = ""
     for name in own_faults:
         report(f"would revert on this node: {name}")

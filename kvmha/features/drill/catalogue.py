@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+
 from kvmha.cluster.downtime.drill_records import (
     CLUSTER,
     COMMANDS,
@@ -78,6 +80,11 @@ PACEMAKER_DAEMONS = {
 DEVICES_CLEANED = "failed monitors of fence devices there are cleaned up"
 
 
+# The two usual kinds of drill: nobody may notice the fault, or the node has to be fenced for it.
+_harmless_on_node = functools.partial(Drill, aim=NODE, leads_to=UNDISTURBED, is_destructive=False)
+_node_lost = functools.partial(Drill, aim=NODE, leads_to=FENCED, is_destructive=True)
+
+
 def _daemon_killed(name: str, description: str) -> Drill:
     # With the fencer, the executor fails the monitors of the fence devices that run on its node.
     is_fencer = name == "pacemaker-fenced"
@@ -126,45 +133,33 @@ def _agent_killed(action: str, leads_to: str, description: str, *, made_on: str 
 
 FAMILIES: dict[str, tuple[Drill, ...]] = {
     "host": (
-        Drill(
+        _node_lost(
             name=POWER_CUT,
             message="the node's own fence device switches it off, without the cluster's knowledge",
             undone=f"{FENCING_REVERTS}; {STILL_OFF}",
-            aim=NODE,
-            leads_to=FENCED,
-            is_destructive=True,
             event=("kill", "{node}"),
             made_by=POWER,
             power="off",
         ),
-        Drill(
+        _node_lost(
             name=RESET,
             message="the node's own fence device resets it, without the cluster's knowledge and without a shutdown",
             undone=f"{FENCING_REVERTS}; {STILL_OFF}",
-            aim=NODE,
-            leads_to=FENCED,
-            is_destructive=True,
             event=("kill", "{node}"),
             made_by=POWER,
             power="reboot",
         ),
-        Drill(
+        _node_lost(
             name=KERNEL_CRASH,
             message="the node's kernel crashes (sysrq c); refused in a container, which shares the host's kernel",
             undone=FENCING_REVERTS,
-            aim=NODE,
-            leads_to=FENCED,
-            is_destructive=True,
             event=("kill", "{node}"),
             cuts_off=True,
         ),
-        Drill(
+        _node_lost(
             name=HANG,
             message="all processes of the node are suspended (SIGSTOP), its guests too; its kernel keeps running",
             undone=f"{FENCING_REVERTS}; one process is spared, and resumes all others when the time is over",
-            aim=NODE,
-            leads_to=FENCED,
-            is_destructive=True,
             event=("kill", "{node}"),
             hold_s=60.0,
         ),
@@ -188,77 +183,56 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
         ),
     ),
     "network": (
-        Drill(
+        _harmless_on_node(
             name="link-cut",
             message="all packets between the node and the others on one corosync link are dropped, in both directions",
             undone=RULE_REMOVED,
-            aim=NODE,
-            leads_to=UNDISTURBED,
-            is_destructive=False,
             event=("link", "{node}", "{link}"),
             hold_s=20.0,
             has_link=True,
         ),
-        Drill(
+        _harmless_on_node(
             name="link-one-way",
             message="the node drops all packets that other nodes send it on one corosync link; its own packets go out",
             undone=RULE_REMOVED,
-            aim=NODE,
-            leads_to=UNDISTURBED,
-            is_destructive=False,
             event=("link", "{node}", "{link}"),
             hold_s=20.0,
             has_link=True,
         ),
-        Drill(
+        _harmless_on_node(
             name="link-loss",
             message="the node drops some of the packets that other nodes send it on one corosync link, at random",
             undone=RULE_REMOVED,
-            aim=NODE,
-            leads_to=UNDISTURBED,
-            is_destructive=False,
             hold_s=20.0,
             has_link=True,
         ),
-        Drill(
+        _harmless_on_node(
             name=LINK_DELAY,
             message="all packets that the node sends on the network of one corosync link are delayed",
             undone=f"the queueing discipline is removed; {TIMER}",
-            aim=NODE,
-            leads_to=UNDISTURBED,
-            is_destructive=False,
             hold_s=20.0,
             has_link=True,
         ),
-        Drill(
+        _harmless_on_node(
             name="link-mtu",
             message="packets of more than 1000 bytes between the node and the others are silently dropped on one link",
             undone=RULE_REMOVED,
-            aim=NODE,
-            leads_to=UNDISTURBED,
-            is_destructive=False,
             hold_s=30.0,
             has_link=True,
         ),
-        Drill(
+        _node_lost(
             name=LINKS_CUT,
             message="the node drops all packets on all corosync links, in both directions; of two nodes, each is then "
             "alone",
             undone=f"{FENCING_REVERTS}; {TIMER}",
-            aim=NODE,
-            leads_to=FENCED,
-            is_destructive=True,
             event=("cut", "{node}"),
             hold_s=60.0,
             cuts_off=True,
         ),
-        Drill(
+        _node_lost(
             name="links-one-way",
             message="the node receives nothing on any corosync link; what it sends still arrives",
             undone=f"{FENCING_REVERTS}; {TIMER}",
-            aim=NODE,
-            leads_to=FENCED,
-            is_destructive=True,
             event=("cut", "{node}"),
             hold_s=60.0,
             cuts_off=True,
@@ -287,26 +261,20 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
             hold_s=30.0,
             made_on=EVERY,
         ),
-        Drill(
+        _harmless_on_node(
             name="fencing-lost",
             message="no node can reach the node's fence devices",
             undone=f"{RULES_REMOVED}; {MONITORS_CLEANED_UP}",
-            aim=NODE,
-            leads_to=UNDISTURBED,
-            is_destructive=False,
             event=("fail-fencing", "{node}"),
             hold_s=30.0,
             made_on=EVERY,
             fails=FAILS_FENCING,
         ),
-        Drill(
+        _node_lost(
             name=SELF_FENCING,
             message="the node is cut off on all corosync links, and no fence device can be reached by network: its own "
             "watchdog, or sbd's disk, has to reset it",
             undone=f"{FENCING_REVERTS}; {RULES_REMOVED}; {MONITORS_CLEANED_UP}",
-            aim=NODE,
-            leads_to=FENCED,
-            is_destructive=True,
             hold_s=300.0,
             made_on=EVERY,
             cuts_off=True,
@@ -314,22 +282,16 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
         ),
     ),
     "daemons": (
-        Drill(
+        _node_lost(
             name="corosync-killed",
             message="corosync is killed on the node (SIGKILL)",
             undone=FENCING_REVERTS,
-            aim=NODE,
-            leads_to=FENCED,
-            is_destructive=True,
             event=("kill", "{node}"),
         ),
-        Drill(
+        _node_lost(
             name="corosync-stopped",
             message="corosync is suspended on the node (SIGSTOP)",
             undone=f"{FENCING_REVERTS}; {TIMER}",
-            aim=NODE,
-            leads_to=FENCED,
-            is_destructive=True,
             event=("kill", "{node}"),
             hold_s=60.0,
         ),
@@ -352,33 +314,24 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
         _agent_killed(
             "migrate-from", KEPT, "the guest is migrated, and its agent is killed on the target", made_on=ELSEWHERE
         ),
-        Drill(
+        _harmless_on_node(
             name="libvirt-killed",
             message="libvirt's daemon is killed on the node (SIGKILL)",
             undone="systemd restarts it",
-            aim=NODE,
-            leads_to=UNDISTURBED,
-            is_destructive=False,
             hold_s=10.0,
         ),
-        Drill(
+        _harmless_on_node(
             name="libvirt-stopped",
             message="libvirt's daemon is suspended on the node (SIGSTOP), for longer than a monitor's interval",
             undone=f"the daemon is resumed; {TIMER}",
-            aim=NODE,
-            leads_to=UNDISTURBED,
-            is_destructive=False,
             hold_s=25.0,
         ),
     ),
     "storage": (
-        Drill(
+        _harmless_on_node(
             name="drbd-cut",
             message="all packets between the node's DRBD resources and their peers are dropped",
             undone=f"the rule is removed, and DRBD reconnects; {TIMER}",
-            aim=NODE,
-            leads_to=UNDISTURBED,
-            is_destructive=False,
             hold_s=20.0,
         ),
         Drill(
@@ -424,13 +377,10 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
     ),
     # No monitor may fail under load, and nobody may be fenced.
     "load": (
-        Drill(
+        _harmless_on_node(
             name="cpu-load",
             message="two programs per processor keep the node's processors busy",
             undone=LOAD_ENDED,
-            aim=NODE,
-            leads_to=UNDISTURBED,
-            is_destructive=False,
             hold_s=30.0,
         ),
         Drill(
@@ -444,23 +394,17 @@ FAMILIES: dict[str, tuple[Drill, ...]] = {
             hold_s=30.0,
             options=("size",),
         ),
-        Drill(
+        _harmless_on_node(
             name="io-load",
             message="--size MiB (256) are written and flushed repeatedly on the node, in the folder --path (/var/tmp)",
             undone=f"the program ends, and its file is removed with it; {TIMER}",
-            aim=NODE,
-            leads_to=UNDISTURBED,
-            is_destructive=False,
             hold_s=30.0,
             options=("path", "size"),
         ),
-        Drill(
+        _harmless_on_node(
             name="network-load",
             message="the node sends to all others at full speed on the network of one corosync link",
             undone=LOAD_ENDED,
-            aim=NODE,
-            leads_to=UNDISTURBED,
-            is_destructive=False,
             hold_s=30.0,
             has_link=True,
         ),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Mapping
 
 from kvmha.cluster.downtime import drill_store
@@ -83,8 +84,6 @@ class DrillContext:
 
     def record_step(self, state: DrillStep) -> None:
         """Record the drill's progress on disk. Raises OSError."""
-        import os
-
         drill_store.record_step(self.host, self.id, state, self.spec, pid=os.getpid())
 
     def log_event(self, text: str) -> None:
@@ -137,10 +136,7 @@ class DrillContext:
     def wait_for_command(self, *argv: str) -> tuple[int, str]:
         """Observe until the command has ended; return its exit code and its last line. Raises DrillStopped."""
         deadline = self.host.now() + self.spec.limit_s
-        while True:
-            code = self.host.wait(self.command_pid, timeout=0.01)
-            if code is not None:
-                break
+        while (code := self.host.wait(self.command_pid, timeout=0.01)) is None:
             if self.host.now() > deadline:
                 raise DrillStopped(LATE, f"{' '.join(argv)}: still running after {self.spec.limit_s:g} s")
             self.tick()

@@ -28,7 +28,8 @@ from kvmha.cluster.downtime.drill_records import (
 )
 from kvmha.cluster.whatif.simulation import Simulation
 from kvmha.errors import UserError, no_such
-from kvmha.features.drill import catalogue, faults, inject
+from kvmha.features.drill import catalogue, inject
+from kvmha.features.drill.faults.corosync_links import read_links
 from kvmha.features.drill.request import DrillRequest
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
@@ -150,7 +151,7 @@ def _choose_link(request: DrillRequest, drill: Drill, host: Host) -> str:
         if request.link:
             raise UserError(f"--link: not an option of {drill.name}")
         return ""
-    links = sorted(faults.read_links(host), key=int)
+    links = sorted(read_links(host), key=int)
     if len(links) < 2:
         raise UserError(
             about(

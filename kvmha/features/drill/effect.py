@@ -62,10 +62,10 @@ def _remaining_duration(context: DrillContext) -> float:
 def was_fenced(context: DrillContext) -> bool:
     """Tell whether the target was fenced since the drill began."""
     status = context.watcher.status
-    new_fencings = (
-        evaluation.successful_fencings(status) - context.baseline.fencings if status is not None else frozenset()
-    )
-    return any(target == context.spec.node for target, _ in new_fencings)
+    if status is None:
+        return False
+    fencings = evaluation.successful_fencings(status) - context.baseline.fencings
+    return any(target == context.spec.node for target, _ in fencings)
 
 
 def accept_late_fencings(context: DrillContext) -> None:
@@ -273,13 +273,10 @@ def _reboot_node(context: DrillContext, node: str) -> None:
     context.wait_until(f"{node} is not back", lambda: _is_online(context, node))
     context.report(f"{node} is back")
     context.run_command("kvmha", "undrain", node)
-    problem = [""]
-
-    def is_well() -> bool:
-        problem[0] = cluster_watch.find_recovery_obstacle(context.baseline.status, context.watcher.status)
-        return not problem[0]
-
-    context.wait_until("the cluster has not recovered", is_well)
+    context.wait_until(
+        "the cluster has not recovered",
+        lambda: not cluster_watch.find_recovery_obstacle(context.baseline.status, context.watcher.status),
+    )
 
 
 def _is_online(context: DrillContext, node: str) -> bool:

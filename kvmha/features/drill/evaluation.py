@@ -27,14 +27,13 @@ from kvmha.nodes import journals
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.recovery import failover_timeline as timeline
 from kvmha.record import Record
-from kvmha.tools.network.service_clients import Clients
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.systemd import cluster_log
 from kvmha.tools.systemd.cluster_log import ClusterEvent, LogLine
 
 if TYPE_CHECKING:
-    from kvmha.features.drill.context import DrillInputs
+    from kvmha.features.drill.context import DrillContext
 
 
 # Of the journals: more lines, and longer ones, are not read by anybody.
@@ -178,21 +177,13 @@ def gather_journals(
     return NodeJournals(entries=tuple(entries), lines=tuple(ordered), silent=tuple(silent))
 
 
-def add_measurements(
-    outcome: Outcome,
-    inputs: DrillInputs,
-    watcher: cluster_watch.ClusterWatch,
-    clients: Clients,
-    entries: Iterable[ClusterEvent],
-    *,
-    until: float,
-    back_at: float | None,
-    undone_at: float | None,
-) -> Outcome:
+def add_measurements(outcome: Outcome, context: DrillContext, entries: Iterable[ClusterEvent], until: float) -> Outcome:
     """Return the outcome with its timeline, and the recovery of each guest and address."""
     if outcome.struck_at is None:
         return outcome
     spec = outcome.order
+    inputs = context.inputs
+    watcher = context.watcher
     observations = timeline.Observations(
         struck_at=outcome.struck_at,
         until=until,
@@ -203,10 +194,10 @@ def add_measurements(
         agents=watcher.agents,
         promoted=watcher.promoted,
         disks=inputs.disks,
-        answers=clients.answers,
-        stalls=tuple(clients.stalls),
-        back_at=back_at,
-        undone_at=undone_at,
+        answers=context.clients.answers,
+        stalls=tuple(context.clients.stalls),
+        back_at=context.back_at,
+        undone_at=context.undone_at,
         fenced_at=_find_fencing_time(watcher.status, spec.node, outcome.struck_at),
     )
     names = tuple(dict.fromkeys((*inputs.uuids, *inputs.known.addresses.values())))

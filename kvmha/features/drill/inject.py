@@ -7,8 +7,10 @@ from typing import TYPE_CHECKING
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import COMMANDS, PARTED, POWER, DrillSpec
 from kvmha.cluster.state import fence_trials
-from kvmha.features.drill import faults
-from kvmha.features.drill.faults import Fault
+from kvmha.features.drill.faults import node_fault
+from kvmha.features.drill.faults.host import ANSWER_DELAY_S
+from kvmha.features.drill.faults.node_fault import InjectedFault
+from kvmha.features.drill.faults.plan import Fault, FaultPlan
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import LOGIN_TIMEOUT_S
 from kvmha.nodes.calls import Call, CallError
@@ -31,18 +33,18 @@ class NodeFault(Record):
     fault: Fault
 
 
-PLAN = Call("drill-plan", NodeFault, faults.FaultPlan)
-INJECT = Call("drill-inject", NodeFault, faults.InjectedFault)
+PLAN = Call("drill-plan", NodeFault, FaultPlan)
+INJECT = Call("drill-inject", NodeFault, InjectedFault)
 
 
 @PLAN.answered_by
-def _answer_plan(host: Host, request: NodeFault) -> faults.FaultPlan:
-    return faults.plan_fault(host, request.node, request.fault)
+def _answer_plan(host: Host, request: NodeFault) -> FaultPlan:
+    return node_fault.plan_fault(host, request.node, request.fault)
 
 
 @INJECT.answered_by
-def _answer_inject(host: Host, request: NodeFault) -> faults.InjectedFault:
-    return faults.inject_fault(host, request.node, request.fault)
+def _answer_inject(host: Host, request: NodeFault) -> InjectedFault:
+    return node_fault.inject_fault(host, request.node, request.fault)
 
 
 def inject_fault(context: DrillContext) -> None:
@@ -86,9 +88,9 @@ def switch_power(context: DrillContext, action: str) -> None:
     context.struck_at = max(context.struck_at, context.watcher.last_seen(spec.node))
 
 
-def describe_fault(spec: DrillSpec, inputs: DrillInputs, drill_id: str) -> faults.Fault:
+def describe_fault(spec: DrillSpec, inputs: DrillInputs, drill_id: str) -> Fault:
     """Return the fault that a node is to inject on itself."""
-    return faults.Fault(
+    return Fault(
         name=spec.drill,
         id=drill_id,
         hold_s=spec.hold_s,
@@ -107,21 +109,19 @@ def inject_on_node(context: DrillContext, node: str) -> float:
     """Have a node inject the fault on itself; return when, on the runner's clock. Raises DrillStopped, CommandError."""
     sent = context.host.wall_clock()
     try:
-        answer: faults.InjectedFault | BaseException = _request_fault(context, node, 0.0)
+        answer: InjectedFault | BaseException = _request_fault(context, node, 0.0)
     except CommandError as error:
         answer = error
     return _read_fault_time(context, node, answer, sent)
 
 
-def _request_fault(context: DrillContext, node: str, at: float) -> faults.InjectedFault:
+def _request_fault(context: DrillContext, node: str, at: float) -> InjectedFault:
     fault = describe_fault(context.spec, context.inputs, context.id)
     request = NodeFault(node=node, fault=fault.replace(at=at + context.offsets.get(node, 0.0) if at else 0.0))
     return INJECT.call(context.access, node, request, timeout=ANSWER_LIMIT_S if at else LOGIN_TIMEOUT_S)
 
 
-def _read_fault_time(
-    context: DrillContext, node: str, answer: faults.InjectedFault | BaseException, sent: float
-) -> float:
+def _read_fault_time(context: DrillContext, node: str, answer: InjectedFault | BaseException, sent: float) -> float:
     """Return when a node injected the fault, by its answer. Raises CommandError if it did not."""
     if isinstance(answer, BaseException):
         is_refused = isinstance(answer, CallError) and answer.is_refusal
@@ -135,4 +135,4 @@ def _read_fault_time(
     context.report(f"{node}: {answer.message}")
     at = answer.at - context.offsets.get(node, 0.0)
     # A hang comes a moment after it was answered for.
-    return min(max(at, sent), context.host.wall_clock() + faults.ANSWER_DELAY_S)
+    return min(max(at, sent), context.host.wall_clock() + ANSWER_DELAY_S)

@@ -115,7 +115,6 @@ def _gather_inputs(
     written = tuple(write_check.parse_service(text) for text in request.writes)
     for option, targets in (("--watch", watched), ("--writes", written)):
         _check_names(option, (resource.name for resource in targets), (*guests, *addresses.values()))
-    elsewhere = [node.name for node in snapshot.members if node.is_usable and node.name != spec.node]
     return DrillInputs(
         nodes=tuple(node.name for node in snapshot.members),
         cluster=snapshot.cluster,
@@ -128,7 +127,7 @@ def _gather_inputs(
         targets=service_targets.find_targets(described, addresses, watched),
         expected=expected,
         gates=(),
-        elsewhere=elsewhere[0] if elsewhere else "",
+        elsewhere=drill_spec.find_other_node(spec.node, snapshot),
         disks={disk: guest.name for guest in snapshot.guests for disk in guest.disks},
         writes=written,
     )

@@ -19,8 +19,9 @@ from kvmha.cluster.state import fence_trials
 from kvmha.cluster.state.fence_trials import PowerUnknown
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.features.drill import catalogue, faults
+from kvmha.features.drill import catalogue
 from kvmha.features.drill.catalogue import DRAIN, ROLLING_REBOOT
+from kvmha.features.drill.faults import node_fault
 from kvmha.features.drill.faults.node_fault import REVERT
 from kvmha.features.drill.faults.storage import ADJUST
 from kvmha.host import CommandError, Host
@@ -61,7 +62,7 @@ def revert_fault(access: NodeAccess, spec: DrillSpec) -> tuple[str, ...]:
     undone = _revert_on_each(
         spec, lambda node: _revert_on_node(access, spec, node, is_fenced=is_fenced), last=spec.node
     )
-    if undone and drill.name in faults.OUTLIVE_BOOT:
+    if undone and drill.name in node_fault.OUTLIVE_BOOT:
         # Had the node booted meanwhile, the others would have met it as it was, and given the connection up again.
         _revert_on_each(spec, lambda node: _adjust_drbd(access, node))
     return undone
@@ -197,7 +198,7 @@ def _revert_on_node(access: NodeAccess, spec: DrillSpec, node: str, *, is_fenced
     """Have the node undo it; one that is cut off does so by its timer, and one that was fenced has forgotten it."""
     host = access.host
     # Where a boot does not revert it, wait for a node that is booting.
-    timeout_s = spec.limit_s if spec.drill in faults.OUTLIVE_BOOT else spec.hold_s + faults.GRACE_S + MARGIN_S
+    timeout_s = spec.limit_s if spec.drill in node_fault.OUTLIVE_BOOT else spec.hold_s + node_fault.GRACE_S + MARGIN_S
     reason = ""
     for _ in host.poll(timeout_s, POLL_INTERVAL_S):
         try:

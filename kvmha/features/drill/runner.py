@@ -108,44 +108,29 @@ class DrillRunner:
             self.journals = journals.format_text(context.struck_at or begun_at)
         for problem in journals.silent:
             context.report(problem)
-        outcome = self._make_outcome(result, message, streams.offsets).replace(
-            begun_at=begun_at, written=written, took_s=round(self.host.now() - begun, 1)
-        )
-        outcome = evaluation.add_measurements(
-            outcome,
-            self.inputs,
-            watcher,
-            context.clients,
-            journals.entries,
-            until=end,
-            back_at=context.back_at,
-            undone_at=context.undone_at,
-        )
-        return evaluation.apply_limits(outcome)
-
-    # ------------------------------------------------------------ the parts
-
-    def _make_outcome(self, result: DrillResult, message: str, offsets: dict[str, float]) -> Outcome:
-        context = self.context
-        stalls = self.context.clients.stalls
-        return Outcome(
+        outcome = Outcome(
             id=context.id,
             order=context.spec,
             cluster=self.inputs.cluster,
             version=kvmha.__version__,
-            begun_at=0.0,
+            begun_at=begun_at,
             struck_at=context.struck_at,
+            took_s=round(self.host.now() - begun, 1),
             result=result,
             message=message,
             expected=self.inputs.expected,
             gates=self.inputs.gates,
             breaches=tuple(context.breaches),
-            looks=context.watcher.observations,
-            offsets={node: round(value, 4) for node, value in offsets.items()},
-            longest_pause_s=round(context.watcher.longest_pause, 3),
-            stalled_s=round(sum(end - start for start, end in stalls), 3),
+            written=written,
+            looks=watcher.observations,
+            offsets={node: round(value, 4) for node, value in streams.offsets.items()},
+            longest_pause_s=round(watcher.longest_pause, 3),
+            stalled_s=round(sum(last - first for first, last in context.clients.stalls), 3),
             log=tuple(context.log),
         )
+        return evaluation.apply_limits(evaluation.add_measurements(outcome, context, journals.entries, end))
+
+    # ------------------------------------------------------------ the parts
 
     def _take_baseline(
         self, watcher: cluster_watch.ClusterWatch, streams: ObserverStreams, writers: Writers

@@ -8,7 +8,8 @@ import pytest
 
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import CLUSTER
-from kvmha.features.drill import catalogue, faults
+from kvmha.features.drill import catalogue
+from kvmha.features.drill.faults.plan import NFT_TABLE
 from kvmha.policy.drbd.promotion import PromotionScores
 from tests.lab.root_logins import root_logins
 from tests.places import FAULT_STATES
@@ -62,5 +63,5 @@ def check_whole(pair, outcome):
     pair.wait("the pair is well again", pair.is_well)
     for node in pair.nodes:
         assert not pair.run(node, "ls", *FAULT_STATES, ok=None).out
-        assert faults.NFT_TABLE not in pair.run(node, "nft", "list", "tables").out
+        assert NFT_TABLE not in pair.run(node, "nft", "list", "tables").out
         assert "error" not in pair.run(node, "dmsetup", "table", DATA).out

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from kvmha.features.drill.faults import NFT_TABLE
+from kvmha.features.drill.faults.plan import NFT_TABLE
 from tests.sim.programs import Exit, NotPlayed, program
 
 

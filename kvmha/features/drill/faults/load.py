@@ -17,7 +17,7 @@ from kvmha.features.drill.faults.plan import (
     kvmha_path,
     stop_background_argv,
 )
-from kvmha.features.drill.faults.storage import MOUNTS, SHARED_SPACE, find_file_system
+from kvmha.features.drill.faults.storage import SHARED_SPACE, find_local_folder
 from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.nodes.calls import Call, Nothing
@@ -86,20 +86,11 @@ def _memory(host: Host, fault: Fault) -> FaultPlan:
 
 
 def _io(host: Host, fault: Fault) -> FaultPlan:
-    folder = (fault.path or "/var/tmp").rstrip("/") or "/"  # a big file, which /tmp may not take
-    if not host.exists(folder):
-        raise UserError(about(own_name(host), f"no such folder: {folder}"))
-    mount, kind = find_file_system(host.read(MOUNTS), folder)
-    # An overlay is fine here: what is written is small, and taken away.
-    if kind in SHARED_SPACE and kind != "overlay":
-        raise UserError(
-            about(
-                folder,
-                f"its file system {mount} ({kind}) is shared with other hosts"
-                " (give a folder on a local disk with --path)",
-            )
-        )
-    file = f"{folder if folder != '/' else ''}/{WRITTEN_NAME}"
+    # /tmp may not take so big a file. An overlay is fine here: what is written is small, and taken away.
+    folder, mount = find_local_folder(
+        host, fault.path or "/var/tmp", is_shared=lambda kind: kind in SHARED_SPACE and kind != "overlay"
+    )
+    file = f"{folder.rstrip('/')}/{WRITTEN_NAME}"
     size = fault.size_mib or DEFAULT_SIZE_MIB
     return FaultPlan(
         act=background_argv(fault, "sh", "-c", WRITE, "write", file, str(size)),

@@ -37,6 +37,8 @@ OUTLIVE_BOOT = frozenset({"split-brain"})
 
 UNIT = "kvmha-drill-undo"
 LATE_UNIT = "kvmha-drill-late"
+# Both at once fails as a whole where one is not loaded any more, and ends the other all the same.
+STOP_LATE = systemctl.stop_argv(f"{LATE_UNIT}.timer", f"{LATE_UNIT}.service")
 
 GRACE_S = 5.0
 """How much later than ordered the timer undoes: the node that ordered the fault reverts it first."""
@@ -85,7 +87,7 @@ def inject_fault(host: Host, node: str, fault: Fault) -> InjectedFault:
     plan = plan_fault(host, node, fault)
     if plan.is_late:
         # Also where there is nothing else to undo: it must not come when the drill was ended in the meantime.
-        plan = plan.replace(undo=(_stop_late_argv(), *plan.undo))
+        plan = plan.replace(undo=(STOP_LATE, *plan.undo))
     if plan.undo:
         if plan.keep[0]:
             host.write(plan.keep[0], plan.keep[1], mode=0o600)
@@ -194,7 +196,8 @@ def revert_fault(host: Host) -> tuple[str, ...]:
     if failed is not None:
         raise failed
     state.remove(host)
-    _stop_timer(host)
+    # When the timer itself undoes, its own service runs; only the timer is stopped. One that has gone is fine.
+    host.run(*systemctl.stop_argv(f"{UNIT}.timer"), timeout=COMMAND_TIMEOUT_S, ok=None)
     return (str(saved["fault"]),)
 
 
@@ -209,13 +212,3 @@ def _set_timer(host: Host, fault: Fault) -> None:
         *REVERT.format_command(Nothing(), kvmha_path(host)),
         timeout=COMMAND_TIMEOUT_S,
     )
-
-
-def _stop_timer(host: Host) -> None:
-    # When the timer itself undoes, its own service runs; only the timer is stopped. One that has gone is fine.
-    host.run(*systemctl.stop_argv(f"{UNIT}.timer"), timeout=COMMAND_TIMEOUT_S, ok=None)
-
-
-def _stop_late_argv() -> tuple[str, ...]:
-    # Both at once fails as a whole where one is not loaded any more, and ends the other all the same.
-    return systemctl.stop_argv(f"{LATE_UNIT}.timer", f"{LATE_UNIT}.service")

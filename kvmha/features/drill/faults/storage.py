@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+import re
+from collections.abc import Callable
 
 from kvmha.errors import UserError
 from kvmha.features.drill.faults.plan import (
@@ -158,9 +159,8 @@ def _drbd_cut(host: Host, fault: Fault) -> FaultPlan:
     return _block_routes(routes, message=f"DRBD's ports {', '.join(ports)} are blocked")
 
 
-def _block_routes(routes: Iterable[str], *, message: str) -> FaultPlan:
-    """Return the plan that lets nothing out; a way is a 4 or a 6, and a selector of ip-rule(8)."""
-    routes = tuple(routes)
+def _block_routes(routes: list[str], *, message: str) -> FaultPlan:
+    """Return the plan that blocks these routes; each is the IP version, 4 or 6, and a selector of ip-rule(8)."""
     undo = tuple(
         ("ip", f"-{family}", "rule", "flush", "protocol", DRILL_PROTOCOL)
         for family in sorted({family[0] for family in routes})
@@ -170,8 +170,6 @@ def _block_routes(routes: Iterable[str], *, message: str) -> FaultPlan:
 
 def parse_drbd_ports(text: str) -> tuple[str, ...]:
     """Return the ports by which DRBD's resources reach their peers, from what drbdadm dump prints."""
-    import re
-
     ports = re.findall(r"\baddress\s+(?:ipv[46]\s+|ssocks\s+)?\S+:(\d+)\s*;", text)
     ports += re.findall(r"\bhost\s+\S+\s+address\s+(?:ipv[46]\s+)?\S+:(\d+)\b", text)
     return tuple(sorted(set(ports), key=int))
@@ -235,19 +233,10 @@ def _is_open(host: Host, number: str) -> bool:
 
 
 def _device_full(host: Host, fault: Fault) -> FaultPlan:
-    folder = (fault.path or "/var/lib/pacemaker").rstrip("/") or "/"
-    if not host.exists(folder):
-        raise UserError(about(own_name(host), f"no such folder: {folder}"))
-    mount, kind = find_file_system(host.read(MOUNTS), folder)
-    if kind in SHARED_SPACE or kind.startswith("fuse"):
-        raise UserError(
-            about(
-                folder,
-                f"its file system {mount} ({kind}) is shared with other hosts"
-                " (give a folder on a local disk with --path)",
-            )
-        )
-    file = f"{folder if folder != '/' else ''}/{FILL_NAME}"
+    folder, mount = find_local_folder(
+        host, fault.path or "/var/lib/pacemaker", is_shared=lambda kind: kind in SHARED_SPACE or kind.startswith("fuse")
+    )
+    file = f"{folder.rstrip('/')}/{FILL_NAME}"
     # systemd answers when the shell has ended, and so when it is full.
     act = background_argv(
         fault,
@@ -261,6 +250,18 @@ def _device_full(host: Host, fault: Fault) -> FaultPlan:
         properties=("--property=Type=forking",),
     )
     return FaultPlan(act=act, message=f"{mount} is full", undo=(stop_background_argv(), ("sh", "-c", WRITE_AGAIN)))
+
+
+def find_local_folder(host: Host, path: str, *, is_shared: Callable[[str], bool]) -> tuple[str, str]:
+    """Return a folder and its mount point. Raises UserError if it is missing, or its kind of file system is shared."""
+    folder = path.rstrip("/") or "/"
+    if not host.exists(folder):
+        raise UserError(about(own_name(host), f"no such folder: {folder}"))
+    mount, kind = find_file_system(host.read(MOUNTS), folder)
+    if is_shared(kind):
+        problem = f"its file system {mount} ({kind}) is shared with other hosts"
+        raise UserError(about(folder, f"{problem} (give a folder on a local disk with --path)"))
+    return folder, mount
 
 
 def find_file_system(mounts: str, path: str) -> tuple[str, str]:

@@ -13,7 +13,8 @@ from kvmha.cli.main import main
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import DrillSpec
 from kvmha.errors import UserError
-from kvmha.features.drill import faults, preparation
+from kvmha.features.drill import preparation
+from kvmha.features.drill.faults import node_fault
 from kvmha.host import SIGTERM
 from kvmha.store.files import DRILL_FAULT, DRILL_RUNNER
 from tests import replies
@@ -129,7 +130,7 @@ def test_an_abort_prints_json_and_its_dry_run_changes_nothing(capsys, is_dry_run
     host = Node()
     drill_store.record_step(host, "d1", drill_store.STRUCK, CUT, pid=RUNNER)
     host.files[DRILL_FAULT.path] = b'{"fault": "cpu-load", "undo": []}'
-    host.commands["systemctl", "stop", f"{faults.UNIT}.timer"] = ""
+    host.commands["systemctl", "stop", f"{node_fault.UNIT}.timer"] = ""
     files = dict(host.files)
     assert main(["drill", "abort", "--json", *(["--dry-run"] if is_dry_run else [])], host) == 0
     assert json.loads(capsys.readouterr().out) == {

@@ -27,7 +27,8 @@ from kvmha.cluster.downtime.drill_records import (
 )
 from kvmha.cluster.whatif import events
 from kvmha.errors import UserError
-from kvmha.features.drill import catalogue, drill_spec, faults
+from kvmha.features.drill import catalogue, drill_spec
+from kvmha.features.drill.faults import node_fault
 from kvmha.features.drill.faults.daemons import AGENT_ACTIONS
 
 DRILLS = {drill.name: drill for drill in catalogue.DRILLS}
@@ -77,7 +78,7 @@ def test_what_is_foretold_is_a_question_that_whatif_knows(name):
 
 def test_whatever_a_node_does_to_itself_has_a_fault():
     own = {name for name, drill in DRILLS.items() if drill.made_by == AT_NODE}
-    assert own | {catalogue.ROLLING_REBOOT} == set(faults.PLANS)
+    assert own | {catalogue.ROLLING_REBOOT} == set(node_fault.PLANS)
 
 
 def test_a_fault_that_lasts_has_a_time():

@@ -13,9 +13,9 @@ import pytest
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import AT_NODE, BROKEN, ENDURED, FENCED, KEPT, LATE, LEFT, PASSED
 from kvmha.errors import UserError
-from kvmha.features.drill import catalogue, drill_spec, faults, orphaned, revert
+from kvmha.features.drill import catalogue, drill_spec, orphaned, revert
 from kvmha.features.drill.faults import node_fault, storage
-from kvmha.features.drill.faults.plan import WORK_UNIT
+from kvmha.features.drill.faults.plan import NFT_TABLE, WORK_UNIT
 from kvmha.nodes.access import NodeAccess
 from kvmha.store.files import DRILL_TABLE, RUN
 from tests import replies
@@ -95,7 +95,7 @@ def test_from_its_first_request_to_its_last_its_record_has_the_next_command_reve
 
 
 REVERTED_BY = {
-    "nft -f -": [f"nft delete table inet {faults.NFT_TABLE}"],
+    "nft -f -": [f"nft delete table inet {NFT_TABLE}"],
     "tc qdisc add dev eth1": ["tc qdisc del dev eth1"],
     "STOP": ["--signal=SIGCONT"],
     f"--unit={WORK_UNIT}": [f"systemctl stop {WORK_UNIT}.service"],
@@ -107,7 +107,7 @@ REVERTED_BY = {
 """By the words of a command whose effect lasts, those of the commands that end it."""
 
 
-@pytest.mark.parametrize("name", faults.PLANS)
+@pytest.mark.parametrize("name", node_fault.PLANS)
 def test_whenever_a_node_s_own_half_dies_its_timer_has_the_commands_that_revert_it(name):
     host = Node()
     struck(host, name)
@@ -117,9 +117,9 @@ def test_whenever_a_node_s_own_half_dies_its_timer_has_the_commands_that_revert_
     assert bool(wanted) != (name.endswith("-killed") or name == catalogue.HANG)
     for argv in acts if wanted else ():
         assert host.state_at[argv]
-        assert any(f"--unit={faults.UNIT}" in earlier for earlier in host.ran[: host.ran.index(argv)])
+        assert any(f"--unit={node_fault.UNIT}" in earlier for earlier in host.ran[: host.ran.index(argv)])
     host.ran.clear()
-    faults.revert_fault(host)
+    node_fault.revert_fault(host)
     assert [words for words in wanted if not any(words in " ".join(argv) for argv in host.ran)] == []
     assert not FAULT_STATES & host.files.keys()
     if name == "disk-error":
@@ -160,7 +160,7 @@ def test_what_a_reboot_does_not_revert_is_reverted_after_it_and_whoever_gave_the
     node = Node()
     struck(node, catalogue.SPLIT_BRAIN)
     node.files = {path: text for path, text in node.files.items() if not path.startswith(RUN)}
-    assert faults.revert_fault(node) == (catalogue.SPLIT_BRAIN,)
+    assert node_fault.revert_fault(node) == (catalogue.SPLIT_BRAIN,)
     host = ScriptedHost({0: Scene(is_online=False), 50: Scene()})
     revert.revert_fault(NodeAccess(host, "n1"), make_spec(catalogue.SPLIT_BRAIN))
     assert host.requests[2:] == [("drill-revert", "n2"), ("sh", "n3"), ("sh", "n2"), ("sh", "n1")]

@@ -7,9 +7,11 @@ import json
 import pytest
 
 from kvmha.errors import UserError
-from kvmha.features.drill import faults
-from kvmha.features.drill.faults import GRACE_S, UNIT, Fault
+from kvmha.features.drill.faults import node_fault
 from kvmha.features.drill.faults.daemons import PACEMAKER_DAEMONS
+from kvmha.features.drill.faults.host import ANSWER_DELAY_S
+from kvmha.features.drill.faults.node_fault import GRACE_S, UNIT
+from kvmha.features.drill.faults.plan import NFT_TABLE, Fault
 from kvmha.host import CommandError
 from kvmha.store.files import DRILL_INPUT, DRILL_LOG
 from kvmha.tools import drbd
@@ -40,7 +42,7 @@ ADDRESSES = json.dumps([
     {"ifname": f"eth{n}", "mtu": 1500, "flags": [], "addr_info": [{"local": f"10.77.{n}.12", "prefixlen": 24}]}
     for n in (0, 1)
 ])  # fmt: skip
-NFT_DELETE = ("nft", "delete", "table", "inet", faults.NFT_TABLE)
+NFT_DELETE = ("nft", "delete", "table", "inet", NFT_TABLE)
 STOP_TIMER = ("systemctl", "stop", f"{UNIT}.timer")
 UUID = "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01"
 
@@ -144,7 +146,7 @@ def struck(host, name):
     furnish(host)
     links = ("1",) if name.startswith("link-") else ()
     values = {"links": links, "percent": 20, "delay_ms": 100, "target": "n2", "path": PATHS.get(name, "")}
-    return faults.inject_fault(host, "n2", fault(name, name_of_guest="web1", uuid=UUID, **values))
+    return node_fault.inject_fault(host, "n2", fault(name, name_of_guest="web1", uuid=UUID, **values))
 
 
 def changes(host):
@@ -160,7 +162,7 @@ def changes(host):
 def test_how_it_is_undone_and_the_timer_are_there_before_it_is_made(name):
     host = Node()
     made = struck(host, name)
-    assert made.at - host.clock in (0, faults.ANSWER_DELAY_S)
+    assert made.at - host.clock in (0, ANSWER_DELAY_S)
     timer = next(argv for argv in host.ran if f"--unit={UNIT}" in argv)
     assert f"--on-active={20 + GRACE_S:g}" in timer
     assert timer[-3:] == ("at-node", "drill-revert", "{}")
@@ -187,11 +189,11 @@ def test_it_is_undone_once_and_asking_again_does_nothing(name):
     host = Node()
     struck(host, name)
     host.ran.clear()
-    assert faults.revert_fault(host) == (name,)
+    assert node_fault.revert_fault(host) == (name,)
     assert not FAULT_STATES & host.files.keys()
     assert STOP_TIMER in host.ran
     host.ran.clear()
-    assert faults.revert_fault(host) == ()
+    assert node_fault.revert_fault(host) == ()
     assert host.ran == []
 
 
@@ -200,18 +202,18 @@ def test_what_could_not_be_undone_is_tried_again():
     struck(host, "link-cut")
     host.failing[NFT_DELETE] = (1, "", "Error: Could not process rule: Device or resource busy")
     with pytest.raises(CommandError, match="Device or resource busy"):
-        faults.revert_fault(host)
+        node_fault.revert_fault(host)
     assert FAULT_STATES & host.files.keys()
     host.failing.clear()
     host.commands[NFT_DELETE] = ""
-    assert faults.revert_fault(host) == ("link-cut",)
+    assert node_fault.revert_fault(host) == ("link-cut",)
 
 
 def test_what_is_gone_already_is_undone():
     host = Node()
     struck(host, "link-cut")
     host.failing[NFT_DELETE] = (1, "", "Error: Could not process rule: No such file or directory")
-    assert faults.revert_fault(host) == ("link-cut",)
+    assert node_fault.revert_fault(host) == ("link-cut",)
     assert not FAULT_STATES & host.files.keys()
 
 
@@ -275,7 +277,7 @@ def test_a_link_whose_addresses_are_names_is_found():
     host.files[corosync_conf.PATH] = CONF.replace(b"10.77.1.11", b"n1-b").replace(b"10.77.1.12", b"n2-b")
     host.commands["getent", "ahosts", "n1-b"] = "10.77.1.11 STREAM n1-b\n"
     host.commands["getent", "ahosts", "n2-b"] = "fe80::1 STREAM n2-b\n10.77.1.12 STREAM\n"
-    faults.inject_fault(host, "n2", fault("link-cut", links=("1",)))
+    node_fault.inject_fault(host, "n2", fault("link-cut", links=("1",)))
     assert 'iifname "eth1" ip saddr 10.77.1.11 drop;' in host.given["nft", "-f", "-"]
 
 
@@ -283,13 +285,13 @@ def test_a_queueing_discipline_of_the_administrator_is_left_alone():
     host = Node()
     host.commands["tc", "qdisc", "show", "dev", "eth1", "root"] = "qdisc htb 1: dev eth1 root refcnt 2\n"
     with pytest.raises(UserError, match="its own queueing discipline"):
-        faults.inject_fault(host, "n2", fault("link-delay", links=("1",), delay_ms=100))
+        node_fault.inject_fault(host, "n2", fault("link-delay", links=("1",), delay_ms=100))
     assert not FAULT_STATES & host.files.keys()
 
 
 def test_a_hang_spares_who_ends_it():
     host = Node()
-    faults.inject_fault(host, "n2", fault("hang"))
+    node_fault.inject_fault(host, "n2", fault("hang"))
     ((shell, _, script),) = host.started
     assert DRILL_LOG.path in host.files, "a folder that is not there yet would keep it from starting"
     assert shell == "/bin/sh"
@@ -300,10 +302,10 @@ def test_only_the_one_qemu_of_the_guest_is_killed():
     host = Node()
     host.processes[700] = qemu_cmdline("web1", UUID)
     host.processes[701] = qemu_cmdline("web2", UUID.replace("01", "02"))
-    faults.inject_fault(host, "n2", fault("qemu-killed", name_of_guest="web1", uuid=UUID))
+    node_fault.inject_fault(host, "n2", fault("qemu-killed", name_of_guest="web1", uuid=UUID))
     assert host.killed == [(700, 9)]
     with pytest.raises(UserError, match="0 QEMU processes"):
-        faults.inject_fault(host, "n2", fault("qemu-killed", name_of_guest="web1", uuid=UUID))
+        node_fault.inject_fault(host, "n2", fault("qemu-killed", name_of_guest="web1", uuid=UUID))
 
 
 @pytest.mark.parametrize(
@@ -317,7 +319,7 @@ def test_only_the_one_qemu_of_the_guest_is_killed():
 def test_what_makes_no_sense_is_refused_and_nothing_is_made(node, asked, message):
     host = Node()
     with pytest.raises(UserError, match=message):
-        faults.inject_fault(host, node, asked)
+        node_fault.inject_fault(host, node, asked)
     assert not any(argv[0] == "nft" for argv in host.ran)
 
 

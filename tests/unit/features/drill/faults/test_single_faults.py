@@ -7,9 +7,8 @@ import json
 import pytest
 
 from kvmha.errors import UserError
-from kvmha.features.drill import faults
 from kvmha.features.drill.faults import daemons, node_fault, storage
-from kvmha.features.drill.faults.plan import stop_background_argv
+from kvmha.features.drill.faults.plan import NFT_TABLE, stop_background_argv
 from kvmha.store.files import DRILL_INPUT, DRILL_TABLE, KILLED_AGENT
 from kvmha.tools import drbd
 from kvmha.tools.corosync import corosync_conf
@@ -138,7 +137,7 @@ def as_it_is(host):
 def test_what_cannot_be_is_refused_with_the_reason_and_nothing_is_made(node, name, change, path, message):
     change(node)
     with pytest.raises(UserError, match=message):
-        faults.inject_fault(node, "n2", fault(name, path=path, target="n2", links=("1",)))
+        node_fault.inject_fault(node, "n2", fault(name, path=path, target="n2", links=("1",)))
     assert not FAULT_STATES & node.files.keys()
     assert not any(argv[0] in ("nft", "systemd-run", "kill") for argv in node.ran)
 
@@ -159,7 +158,7 @@ def test_what_cannot_be_is_refused_with_the_reason_and_nothing_is_made(node, nam
 )
 def test_a_rule_drops_what_it_is_about_and_nothing_else(node, name, wanted, unwanted):
     links = ("1",) if name.startswith("link") else ()
-    faults.inject_fault(node, "n2", fault(name, links=links, target="n2"))
+    node_fault.inject_fault(node, "n2", fault(name, links=links, target="n2"))
     assert all(each in rules(node) for each in wanted)
     assert not any(each in rules(node) for each in unwanted)
 
@@ -168,17 +167,17 @@ FLUSH = ("ip", "-4", "rule", "flush", "protocol", storage.DRILL_PROTOCOL)
 
 
 def test_drbd_s_ports_find_no_way_out_by_the_protocols_that_the_node_has(node):
-    faults.inject_fault(node, "n2", fault("drbd-cut"))
+    node_fault.inject_fault(node, "n2", fault("drbd-cut"))
     assert ("sh", "-c", storage.BLOCK_ROUTES, "no-way", "4 sport 7790", "4 dport 7790") in node.ran
-    faults.revert_fault(node)
+    node_fault.revert_fault(node)
     assert [argv for argv in node.ran if argv[0] == "ip"] == [FLUSH]
 
 
 def test_a_split_brain_is_made_of_copies_that_nobody_writes_and_its_node_gives_way(node):
-    faults.inject_fault(node, "n2", fault("split-brain", target="n2"))
+    node_fault.inject_fault(node, "n2", fault("split-brain", target="n2"))
     assert ("sh", "-c", storage.SPLIT, "part", "r0") in node.ran
     assert storage.SPLIT.index("outdate") < storage.SPLIT.index("new-current-uuid"), "nobody may promote it meanwhile"
-    faults.revert_fault(node)
+    node_fault.revert_fault(node)
     assert ("sh", "-c", storage.GIVE_WAY, "give-way", "r0") in node.ran
 
 
@@ -186,7 +185,7 @@ def test_no_split_brain_is_made_with_drbd_9(node, checkout):
     recorded = checkout / "tests/contract/recorded/drbd/9.2.16-utils-9.33.0/synctarget.txt"
     node.commands[drbd.events_argv()] = recorded.read_text()
     with pytest.raises(UserError, match="n2: has DRBD 9"):
-        faults.inject_fault(node, "n2", fault("split-brain", target="n2"))
+        node_fault.inject_fault(node, "n2", fault("split-brain", target="n2"))
     assert not any(storage.SPLIT in argv for argv in node.ran)
 
 
@@ -200,39 +199,39 @@ def test_no_split_brain_is_made_with_drbd_9(node, checkout):
 def test_the_others_keep_theirs_in_a_split_brain_and_take_the_connection_up_again(node, change, message, undone):
     change(node)
     node.ran.clear()
-    assert faults.inject_fault(node, "n2", fault("split-brain", target="n1")).message == message
+    assert node_fault.inject_fault(node, "n2", fault("split-brain", target="n1")).message == message
     assert not any(argv[0] == "sh" for argv in node.ran)
-    faults.revert_fault(node)
+    node_fault.revert_fault(node)
     assert [argv for argv in node.ran if argv[:2] == ("drbdadm", "adjust")] == undone
 
 
 def test_a_node_that_has_to_fence_itself_reaches_no_fence_device_and_the_others_not_its_own(node):
-    faults.inject_fault(node, "n2", fault("self-fencing", target="n2"))
+    node_fault.inject_fault(node, "n2", fault("self-fencing", target="n2"))
     told = node.files[DRILL_INPUT.path].decode()
     assert all(each in told for each in ('iifname "eth0" drop', 'oifname "eth1" drop', "ip daddr 10.77.9.2 drop"))
-    faults.revert_fault(node)
-    faults.inject_fault(node, "n2", fault("self-fencing", target="n1"))
+    node_fault.revert_fault(node)
+    node_fault.inject_fault(node, "n2", fault("self-fencing", target="n1"))
     assert "ifname" not in rules(node), "the others stay connected"
 
 
 def test_the_server_of_a_mount_is_not_reached_by_nfs_and_by_all_else(node):
-    faults.inject_fault(node, "n2", fault("nfs-lost"))
+    node_fault.inject_fault(node, "n2", fault("nfs-lost"))
     assert ("sh", "-c", storage.BLOCK_ROUTES, "no-way", "4 to 10.77.0.9 dport 2049") in node.ran
-    faults.revert_fault(node)
+    node_fault.revert_fault(node)
     assert FLUSH in node.ran
 
 
 def partition(node, **values):
-    return faults.inject_fault(node, "n2", fault("partition", **{"at": node.clock + 10.0, **values}))
+    return node_fault.inject_fault(node, "n2", fault("partition", **{"at": node.clock + 10.0, **values}))
 
 
 def test_a_partition_comes_at_the_moment_that_was_agreed_and_ends_by_itself(node):
     made = partition(node)
     assert made.at == node.clock + 10.0
     late = next(argv for argv in node.ran if f"--unit={node_fault.LATE_UNIT}" in argv)
-    assert late[-3:] == (f"{made.at:.3f}", "20", faults.NFT_TABLE)
-    timer = next(argv for argv in node.ran if f"--unit={faults.UNIT}" in argv)
-    assert f"--on-active={10 + 20 + faults.GRACE_S:g}" in timer
+    assert late[-3:] == (f"{made.at:.3f}", "20", NFT_TABLE)
+    timer = next(argv for argv in node.ran if f"--unit={node_fault.UNIT}" in argv)
+    assert f"--on-active={10 + 20 + node_fault.GRACE_S:g}" in timer
 
 
 @pytest.mark.parametrize(
@@ -243,7 +242,7 @@ def test_a_node_heals_no_sooner_than_the_others(node, after, waits):
     partition(node)
     node.clock += after
     before = node.clock
-    assert faults.revert_fault(node) == ("partition",)
+    assert node_fault.revert_fault(node) == ("partition",)
     assert node.clock - before == waits
 
 
@@ -254,9 +253,9 @@ def test_an_order_that_comes_too_late_is_refused(node):
 
 
 def test_a_full_disk_is_emptied_and_pacemaker_told(node):
-    faults.inject_fault(node, "n2", fault("device-full", path="/small"))
+    node_fault.inject_fault(node, "n2", fault("device-full", path="/small"))
     node.ran.clear()
-    faults.revert_fault(node)
+    node_fault.revert_fault(node)
     # It can only write again once there is room.
     assert node.ran[:2] == [stop_background_argv(), ("sh", "-c", storage.WRITE_AGAIN)]
 
@@ -265,31 +264,31 @@ def test_a_program_that_could_not_be_started_has_its_reason_in_the_journal(node)
     furnish(node)
     run = node.run
     node.run = lambda *argv, **more: run(*argv, **more).replace(rc=1) if "fill" in argv else run(*argv, **more)
-    with pytest.raises(faults.node_fault.CommandError, match="see journalctl --unit=kvmha-drill-work on n2"):
-        faults.inject_fault(node, "n2", fault("device-full", path="/small"))
+    with pytest.raises(node_fault.CommandError, match="see journalctl --unit=kvmha-drill-work on n2"):
+        node_fault.inject_fault(node, "n2", fault("device-full", path="/small"))
     assert not FAULT_STATES & node.files.keys()
 
 
 def test_what_cannot_be_undone_keeps_nothing_else_from_being_undone(node):
-    faults.inject_fault(node, "n2", fault("disk-error", path="/dev/vg/r0"))
+    node_fault.inject_fault(node, "n2", fault("disk-error", path="/dev/vg/r0"))
     load = ("dmsetup", "load", "vg-r0", DRILL_TABLE.path)
     node.failing[load] = (1, "", "device-mapper: reload ioctl failed: Device or resource busy")
-    with pytest.raises(faults.node_fault.CommandError, match="Device or resource busy"):
-        faults.revert_fault(node)
+    with pytest.raises(node_fault.CommandError, match="Device or resource busy"):
+        node_fault.revert_fault(node)
     assert ("dmsetup", "resume", "vg-r0") in node.ran
     assert node.files[DRILL_TABLE.path] == b"0 2048 linear 8:1 0\n"
     node.failing.clear()
     node.commands[load] = ""
-    assert faults.revert_fault(node) == ("disk-error",)
+    assert node_fault.revert_fault(node) == ("disk-error",)
 
 
 def test_memory_that_is_not_there_is_not_taken(node):
     node.files["/proc/meminfo"] = b"MemTotal: 4096000 kB\nMemAvailable: 900000 kB\n"
     with pytest.raises(UserError, match="only 878 MiB of memory free"):
-        faults.inject_fault(node, "n2", fault("memory-load"))
+        node_fault.inject_fault(node, "n2", fault("memory-load"))
     with pytest.raises(UserError, match="only 878 MiB"):
-        faults.inject_fault(node, "n2", fault("memory-load", size_mib=2000))
-    assert faults.inject_fault(node, "n2", fault("memory-load", size_mib=200)).message.startswith(
+        node_fault.inject_fault(node, "n2", fault("memory-load", size_mib=2000))
+    assert node_fault.inject_fault(node, "n2", fault("memory-load", size_mib=200)).message.startswith(
         "200 of 878 MiB of free memory are allocated"
     )
 
@@ -342,7 +341,7 @@ def test_a_process_that_becomes_an_agent_later_is_seen(node):
 
 def test_what_an_earlier_drill_has_met_does_not_count(node):
     node.files[KILLED_AGENT.path] = json.dumps({"at": 5.0, "pid": 3}).encode()
-    faults.inject_fault(node, "n2", fault("agent-killed-stop", name_of_guest="web1", uuid=UUID))
+    node_fault.inject_fault(node, "n2", fault("agent-killed-stop", name_of_guest="web1", uuid=UUID))
     assert daemons.read_kill_time(node) is None
     assert [pid for pid, _ in node.killed] == [700], "the guest fails, so that it is stopped"
     hunter = next(argv for argv in node.ran if "drill-kill-agent" in argv)
@@ -352,8 +351,8 @@ def test_what_an_earlier_drill_has_met_does_not_count(node):
 @pytest.mark.parametrize(("case", "volumes"), [("connected-primary", ("r0/0",)), ("disk-error-detach-primary", ())])
 def test_only_what_the_drill_has_detached_is_attached_and_no_connection_is_changed(node, case, volumes):
     node.commands[drbd.events_argv()] = drbd_recordings.recorded("8.4.11", case)
-    faults.inject_fault(node, "n2", fault("disk-error", path="/dev/vg/r0"))
-    faults.revert_fault(node)
+    node_fault.inject_fault(node, "n2", fault("disk-error", path="/dev/vg/r0"))
+    node_fault.revert_fault(node)
     assert ("sh", "-c", storage.ATTACH, "attach", *volumes) in node.ran
     assert ("sh", "-c", storage.ADJUST) not in node.ran
 
@@ -361,5 +360,5 @@ def test_only_what_the_drill_has_detached_is_attached_and_no_connection_is_chang
 def test_no_load_is_written_to_storage_that_other_hosts_share(node):
     node.files["/proc/self/mounts"] = b"nas:/srv /var/tmp nfs4 rw 0 0\n"
     with pytest.raises(UserError, match=r"\(nfs4\) is shared with other hosts"):
-        faults.inject_fault(node, "n2", fault("io-load", path="/var/tmp", target="n2"))
+        node_fault.inject_fault(node, "n2", fault("io-load", path="/var/tmp", target="n2"))
     assert not any(argv[0] == "systemd-run" for argv in node.ran)
