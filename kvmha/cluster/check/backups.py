@@ -4,17 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.rule import NODES, WARNING, Problem, Rule, nodes_with
+from kvmha.cluster.check.rule import NODES, WARNING, Problem, Rule, RuleResult, find_unknown_nodes, in_area, known_nodes
 from kvmha.cluster.facts import Facts
 from kvmha.policy.hosts.node_facts import SecretFile
 from kvmha.remedy import advise_step
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "backup"
 
 
 def _check_password_files(facts: Facts) -> Iterator[RuleResult]:
@@ -24,51 +18,46 @@ def _check_password_files(facts: Facts) -> Iterator[RuleResult]:
         return
     files = [file for node in facts.nodes for file in node.secret_files or () if file.digest and not file.error]
     digests = Counter((file.path, file.digest) for file in files)
-    for node, unknown in nodes_with(facts, "secret_files"):
-        if unknown:
-            yield unknown
-        if node:
-            for file in node.secret_files or ():
-                others = [
-                    count for (path, digest), count in digests.items() if path == file.path and digest != file.digest
-                ]
-                if file.path in facts.site_files:
-                    lacking = "this node cannot read the other site's backups"
-                    differing = "not every node can read the other site's backups"
-                else:
-                    lacking = "the guests on this node are not backed up"
-                    differing = "not every node can write or read the backups"
-                if node and file.error:
-                    yield Problem(
-                        subject=node.node,
-                        message=f"{file.path}: {file.error}, so {lacking}",
-                        by_hand=(f"copy {file.path} from another node, with mode 600   # to {node.node}",),
-                    )
-                elif node and _is_readable_by_others(file):
-                    yield Problem(
-                        subject=node.node,
-                        message=f"{file.path}: readable by other users than root, who can then read every backup",
-                        chain=f"mode {file.mode:03o}, owner {file.owner}; expected 600 and 0",
-                        by_hand=(
-                            advise_step(("chown", "root:", file.path), node=node.node),
-                            advise_step(("chmod", "600", file.path), node=node.node),
-                        ),
-                    )
-                elif node and file.digest and max(others, default=0) >= digests[file.path, file.digest]:
-                    yield Problem(
-                        subject=node.node,
-                        message=f"{file.path}: not the same on all nodes, so {differing}",
-                        by_hand=(f"compare {file.path} on all nodes; keep the file that opens the repository",),
-                    )
+    yield from find_unknown_nodes(facts, "secret_files")
+    for node in known_nodes(facts, "secret_files"):
+        for file in node.secret_files or ():
+            others = [count for (path, digest), count in digests.items() if path == file.path and digest != file.digest]
+            if file.path in facts.site_files:
+                lacking = "this node cannot read the other site's backups"
+                differing = "not every node can read the other site's backups"
+            else:
+                lacking = "the guests on this node are not backed up"
+                differing = "not every node can write or read the backups"
+            if file.error:
+                yield Problem(
+                    subject=node.node,
+                    message=f"{file.path}: {file.error}, so {lacking}",
+                    by_hand=(f"copy {file.path} from another node, with mode 600   # to {node.node}",),
+                )
+            elif node and _is_readable_by_others(file):
+                yield Problem(
+                    subject=node.node,
+                    message=f"{file.path}: readable by other users than root, who can then read every backup",
+                    chain=f"mode {file.mode:03o}, owner {file.owner}; expected 600 and 0",
+                    by_hand=(
+                        advise_step(("chown", "root:", file.path), node=node.node),
+                        advise_step(("chmod", "600", file.path), node=node.node),
+                    ),
+                )
+            elif node and file.digest and max(others, default=0) >= digests[file.path, file.digest]:
+                yield Problem(
+                    subject=node.node,
+                    message=f"{file.path}: not the same on all nodes, so {differing}",
+                    by_hand=(f"compare {file.path} on all nodes; keep the file that opens the repository",),
+                )
 
 
 def _check_programs(facts: Facts) -> Iterator[RuleResult]:
     if facts.nodes and not any(node.secret_files or node.backups_lack for node in facts.nodes):
         return
-    for node, unknown in nodes_with(facts, "backups_lack"):
-        if unknown:
-            yield unknown
-        if node and node.backups_lack:
+    yield from find_unknown_nodes(facts, "backups_lack")
+    for node in known_nodes(facts, "backups_lack"):
+        if node.backups_lack:
             yield Problem(
                 subject=node.node,
                 message=f"lacks {', '.join(node.backups_lack)}, so the guests on this node are not backed up",
@@ -80,11 +69,11 @@ def _is_readable_by_others(file: SecretFile) -> bool:
     return bool(file.mode & 0o077 or file.owner)
 
 
-RULES = (
+RULES = in_area(
+    "backup",
     Rule(
         id="backup-password",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_password_files,
         looks_at="The files with the password and the variables for restic, also those of `site`, on each node.",
@@ -93,7 +82,6 @@ RULES = (
     Rule(
         id="backup-programs",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_programs,
         reads=("backups_lack",),

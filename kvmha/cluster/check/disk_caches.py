@@ -3,18 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.guests import AREA
-from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes
+from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, RuleResult, find_unknown_nodes, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.disk_elements import LOSES_WRITES
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
 
 
 def _check_unsafe_cache(facts: Facts) -> Iterator[RuleResult]:
@@ -38,11 +33,11 @@ def _check_unsafe_cache(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-RULES = (
+RULES = in_area(
+    "guests",
     Rule(
         id="unsafe-cache",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_unsafe_cache,
         reads=("unsafe_caches",),

@@ -3,10 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import SETUP
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.cluster.check.rule import (
+    CIB,
+    ERROR,
+    NODES,
+    NOTE,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    Unknown,
+    find_unknown_nodes,
+    for_each,
+    in_area,
+    known_nodes,
+    list_nodes,
+)
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.facts.ties import PROMOTE
@@ -15,11 +29,6 @@ from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.drbd.drbd_conf import DrbdResource
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "drbd"
 
 # DRBD's defaults of ping-int, ping-timeout, timeout and connect-int (drbd.conf(5)).
 PING_INTERVAL_S = 10
@@ -40,20 +49,17 @@ SCREEN_PORTS = range(5900, 6000)
 SAFE_AFTER_SPLIT = ("disconnect", "consensus", "discard-zero-changes", "call-pri-lost-after-sb")
 
 
-def _used_resources(facts: Facts) -> Iterator[tuple[DrbdResource | None, Unknown | None]]:
-    """Yield each DRBD resource that the cluster uses, with its configuration or why that is not known."""
+def _used_resources(facts: Facts) -> Iterator[DrbdResource | Unknown]:
+    """Yield each DRBD resource that the cluster uses: its configuration, or why that is not known."""
     wanted = sorted({resource.params.get("drbd_resource", "") for resource in facts.resources(DRBD_AGENTS)} - {""})
     for name in wanted:
         drbd_resource = next((candidate for candidate in facts.drbd or () if candidate.name == name), None)
         if drbd_resource is not None:
-            yield drbd_resource, None
+            yield drbd_resource
         elif facts.drbd is None:
-            yield None, Unknown(subject=f"DRBD {name}", message="configuration is only on the nodes (drbdadm dump)")
+            yield Unknown(subject=f"DRBD {name}", message="configuration is only on the nodes (drbdadm dump)")
         else:
-            yield (
-                None,
-                Unknown(subject=f"DRBD {name}", message="not in the DRBD configuration of any node that was asked"),
-            )
+            yield Unknown(subject=f"DRBD {name}", message="not in the DRBD configuration of any node that was asked")
 
 
 def fencing_policy(resource: DrbdResource) -> str:
@@ -84,9 +90,9 @@ def _handler_steps(resource: DrbdResource) -> tuple[str, ...]:
     return (f"handlers {{ {' '.join(handlers)} }}   # in the resource, then drbdadm adjust",) if handlers else ()
 
 
-def net_number(resource: DrbdResource, name: str, default: int) -> int:
-    """Return a number among the options of the connection."""
-    text = resource.option("net", name) or ""
+def net_number(resource: DrbdResource | None, name: str, default: int) -> int:
+    """Return a number among the options of the connection; the default without a resource, too."""
+    text = (resource.option("net", name) if resource is not None else None) or ""
     return int(text) if text.isdigit() else default
 
 
@@ -110,86 +116,70 @@ def _is_customary(facts: Facts, resource: DrbdResource, policy: str) -> bool:
     return policy == "discard-secondary" and _count_promoted(facts, resource) > 0
 
 
-def _check_drbd_split_writes(facts: Facts) -> Iterator[RuleResult]:
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        if resource is None:
-            continue
-        problem = Problem(subject=f"DRBD {resource.name}", message="a split can lose the last writes of one side")
-        if _is_customary(facts, resource, fencing_policy(resource)):
-            yield problem.replace(chain="fencing resource-only", by_hand=_policy_steps(resource))
-        if _is_customary(facts, resource, resource.option("net", "after-sb-1pri") or ""):
-            step = "net { after-sb-1pri disconnect; }   # in the resource, then drbdadm adjust"
-            yield problem.replace(chain="after-sb-1pri discard-secondary", by_hand=(step,))
+@for_each(_used_resources)
+def _check_drbd_split_writes(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+    problem = Problem(subject=f"DRBD {resource.name}", message="a split can lose the last writes of one side")
+    if _is_customary(facts, resource, fencing_policy(resource)):
+        yield problem.replace(chain="fencing resource-only", by_hand=_policy_steps(resource))
+    if _is_customary(facts, resource, resource.option("net", "after-sb-1pri") or ""):
+        step = "net { after-sb-1pri disconnect; }   # in the resource, then drbdadm adjust"
+        yield problem.replace(chain="after-sb-1pri discard-secondary", by_hand=(step,))
 
 
-def _check_drbd_fencing(facts: Facts) -> Iterator[RuleResult]:
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        if resource is None:
-            continue
-        policy = fencing_policy(resource)
-        has_quorum = (resource.option("options", "quorum") or "off") != "off"
-        if policy == "dont-care" and not has_quorum:
+@for_each(_used_resources)
+def _check_drbd_fencing(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+    policy = fencing_policy(resource)
+    has_quorum = (resource.option("options", "quorum") or "off") != "off"
+    if policy == "dont-care" and not has_quorum:
+        yield Problem(
+            subject=f"DRBD {resource.name}",
+            message="no fencing policy: after a split both sides go on writing, and their data diverge",
+            chain="fencing dont-care (the default); no quorum",
+            yaml="replication: {fencing: resource-and-stonith}",
+            by_hand=_policy_steps(resource),
+        )
+    elif policy == "resource-only" and not _is_customary(facts, resource, policy):
+        yield Problem(
+            subject=f"DRBD {resource.name}",
+            message="writes go on while the peer is being outdated, which cannot work when all links are down",
+            chain="fencing resource-only; expected resource-and-stonith",
+            yaml="replication: {fencing: resource-and-stonith}",
+            by_hand=_policy_steps(resource),
+        )
+
+
+@for_each(_used_resources)
+def _check_drbd_handlers(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+    policy = fencing_policy(resource)
+    lacking = _missing_handlers(resource)
+    if policy != "dont-care" and lacking:
+        yield Problem(
+            subject=f"DRBD {resource.name}",
+            message="no fence-peer handler: I/O stays suspended when the peer is lost"
+            if FENCE in lacking
+            else "no unfence-peer handler: an outdated replica stays outdated, and the next failover has no target",
+            chain=f"fencing {policy}; no handler {format_list(lacking)}",
+            yaml="the templates name the handlers; " + SETUP,
+            by_hand=_handler_steps(resource),
+        )
+
+
+@for_each(_used_resources)
+def _check_drbd_client_fencing(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+    for client in resource.clients:
+        policies = {
+            connection.fencing or fencing_policy(resource)
+            for connection in resource.connections
+            if client in connection.hosts
+        }
+        if "resource-and-stonith" in policies:
             yield Problem(
                 subject=f"DRBD {resource.name}",
-                message="no fencing policy: after a split both sides go on writing, and their data diverge",
-                chain="fencing dont-care (the default); no quorum",
-                yaml="replication: {fencing: resource-and-stonith}",
-                by_hand=_policy_steps(resource),
+                message=f"if the diskless node {client} is lost, all writes stop until {client} is fenced",
+                chain=f"fencing resource-and-stonith towards {client}, disk none; expected dont-care",
+                yaml="the templates set dont-care; " + SETUP,
+                by_hand=(_connection_steps(resource),),
             )
-        elif policy == "resource-only" and not _is_customary(facts, resource, policy):
-            yield Problem(
-                subject=f"DRBD {resource.name}",
-                message="writes go on while the peer is being outdated, which cannot work when all links are down",
-                chain="fencing resource-only; expected resource-and-stonith",
-                yaml="replication: {fencing: resource-and-stonith}",
-                by_hand=_policy_steps(resource),
-            )
-
-
-def _check_drbd_handlers(facts: Facts) -> Iterator[RuleResult]:
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        if resource is None:
-            continue
-        policy = fencing_policy(resource)
-        lacking = _missing_handlers(resource)
-        if policy != "dont-care" and lacking:
-            yield Problem(
-                subject=f"DRBD {resource.name}",
-                message="no fence-peer handler: I/O stays suspended when the peer is lost"
-                if FENCE in lacking
-                else "no unfence-peer handler: an outdated replica stays outdated, and the next failover has no target",
-                chain=f"fencing {policy}; no handler {format_list(lacking)}",
-                yaml="the templates name the handlers; " + SETUP,
-                by_hand=_handler_steps(resource),
-            )
-
-
-def _check_drbd_client_fencing(facts: Facts) -> Iterator[RuleResult]:
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        if resource is None:
-            continue
-        for client in resource.clients:
-            policies = {
-                connection.fencing or fencing_policy(resource)
-                for connection in resource.connections
-                if client in connection.hosts
-            }
-            if "resource-and-stonith" in policies:
-                yield Problem(
-                    subject=f"DRBD {resource.name}",
-                    message=f"if the diskless node {client} is lost, all writes stop until {client} is fenced",
-                    chain=f"fencing resource-and-stonith towards {client}, disk none; expected dont-care",
-                    yaml="the templates set dont-care; " + SETUP,
-                    by_hand=(_connection_steps(resource),),
-                )
 
 
 def _connection_steps(resource: DrbdResource) -> str:
@@ -201,139 +191,118 @@ def _connection_steps(resource: DrbdResource) -> str:
     return f"{' '.join((mesh, *lines))}   # in place of the resource's connections, then drbdadm adjust"
 
 
-def _check_drbd_two_primaries(facts: Facts) -> Iterator[RuleResult]:
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        elif resource and allows_two_primaries(resource) and _count_promoted(facts, resource) < 2:
+@for_each(_used_resources)
+def _check_drbd_two_primaries(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+    if allows_two_primaries(resource) and _count_promoted(facts, resource) < 2:
+        yield Problem(
+            subject=f"DRBD {resource.name}",
+            message="both sides may write at any time, which destroys an ordinary file system",
+            chain="allow-two-primaries yes, permanently; a migration needs the option only for seconds, and sets "
+            "it then",
+            yaml="drbd: options: leave allow-two-primaries out",
+            by_hand=("net { allow-two-primaries no; }   # in the resource, then drbdadm adjust",),
+        )
+
+
+@for_each(_used_resources)
+def _check_drbd_after_split(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+    for name in ("after-sb-0pri", "after-sb-1pri", "after-sb-2pri"):
+        policy = resource.option("net", name) or "disconnect"
+        if policy.split()[0] not in SAFE_AFTER_SPLIT and not _is_customary(facts, resource, policy):
             yield Problem(
                 subject=f"DRBD {resource.name}",
-                message="both sides may write at any time, which destroys an ordinary file system",
-                chain="allow-two-primaries yes, permanently; a migration needs the option only for seconds, and sets "
-                "it then",
-                yaml="drbd: options: leave allow-two-primaries out",
-                by_hand=("net { allow-two-primaries no; }   # in the resource, then drbdadm adjust",),
+                message="after a split brain DRBD discards the writes of one side without asking",
+                chain=f"{name} {policy}; expected disconnect",
+                yaml=f"drbd: options: leave {name} out",
+                by_hand=(f"net {{ {name} disconnect; }}   # in the resource, then drbdadm adjust",),
             )
 
 
-def _check_drbd_after_split(facts: Facts) -> Iterator[RuleResult]:
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        for name in ("after-sb-0pri", "after-sb-1pri", "after-sb-2pri"):
-            policy = (resource.option("net", name) if resource else None) or "disconnect"
-            if resource and policy.split()[0] not in SAFE_AFTER_SPLIT and not _is_customary(facts, resource, policy):
-                yield Problem(
-                    subject=f"DRBD {resource.name}",
-                    message="after a split brain DRBD discards the writes of one side without asking",
-                    chain=f"{name} {policy}; expected disconnect",
-                    yaml=f"drbd: options: leave {name} out",
-                    by_hand=(f"net {{ {name} disconnect; }}   # in the resource, then drbdadm adjust",),
-                )
+@for_each(_used_resources)
+def _check_drbd_ping(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+    interval = net_number(resource, "ping-int", PING_INTERVAL_S)
+    connect = net_number(resource, "connect-int", CONNECT_S)
+    limit = net_number(resource, "timeout", TIMEOUT_DS)
+    if limit > interval * 10 or limit > connect * 10:
+        yield Problem(
+            subject=f"DRBD {resource.name}",
+            message="timeout too long: drbdadm refuses the configuration, or DRBD drops the connection between two "
+            "pings",
+            chain=f"timeout {limit / 10:g} s; ping-int {interval} s, connect-int {connect} s",
+            yaml="replication: {timeout: 60, ping_interval: 10}",
+            by_hand=("net { timeout 60; ping-int 10; }   # in the resource, then drbdadm adjust",),
+        )
 
 
-def _check_drbd_ping(facts: Facts) -> Iterator[RuleResult]:
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        if resource is None:
-            continue
-        interval = net_number(resource, "ping-int", PING_INTERVAL_S)
-        connect = net_number(resource, "connect-int", CONNECT_S)
-        limit = net_number(resource, "timeout", TIMEOUT_DS)
-        if limit > interval * 10 or limit > connect * 10:
-            yield Problem(
-                subject=f"DRBD {resource.name}",
-                message="timeout too long: drbdadm refuses the configuration, or DRBD drops the connection between two "
-                "pings",
-                chain=f"timeout {limit / 10:g} s; ping-int {interval} s, connect-int {connect} s",
-                yaml="replication: {timeout: 60, ping_interval: 10}",
-                by_hand=("net { timeout 60; ping-int 10; }   # in the resource, then drbdadm adjust",),
-            )
+@for_each(_used_resources)
+def _check_drbd_ping_short(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+    answer = net_number(resource, "ping-timeout", PING_TIMEOUT_DS)
+    if answer < 3:
+        yield Problem(
+            subject=f"DRBD {resource.name}",
+            message="ping-timeout too short: after a short pause of the network the peer counts as lost, and is fenced",
+            chain=f"ping-timeout {answer / 10:g} s; at least 0.3 s",
+            yaml="replication: {ping_timeout: 5}",
+            by_hand=("net { ping-timeout 5; }   # in the resource, then drbdadm adjust",),
+        )
 
 
-def _check_drbd_ping_short(facts: Facts) -> Iterator[RuleResult]:
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        answer = net_number(resource, "ping-timeout", PING_TIMEOUT_DS) if resource else PING_TIMEOUT_DS
-        if resource and answer < 3:
-            yield Problem(
-                subject=f"DRBD {resource.name}",
-                message="ping-timeout too short: after a short pause of the network the peer counts as lost, and is "
-                "fenced",
-                chain=f"ping-timeout {answer / 10:g} s; at least 0.3 s",
-                yaml="replication: {ping_timeout: 5}",
-                by_hand=("net { ping-timeout 5; }   # in the resource, then drbdadm adjust",),
-            )
+@for_each(_used_resources)
+def _check_drbd_protocol(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+    protocol = resource.option("net", "protocol") or "C"
+    if protocol.upper() != "C":
+        yield Problem(
+            subject=f"DRBD {resource.name}",
+            message="a failover loses writes that the guest was told are on disk",
+            chain=f"protocol {protocol}; expected C",
+            yaml="replication: {protocol: C}",
+            by_hand=("net { protocol C; }   # in the resource, then drbdadm adjust",),
+        )
 
 
-def _check_drbd_protocol(facts: Facts) -> Iterator[RuleResult]:
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        protocol = (resource.option("net", "protocol") if resource else None) or "C"
-        if resource and protocol.upper() != "C":
-            yield Problem(
-                subject=f"DRBD {resource.name}",
-                message="a failover loses writes that the guest was told are on disk",
-                chain=f"protocol {protocol}; expected C",
-                yaml="replication: {protocol: C}",
-                by_hand=("net { protocol C; }   # in the resource, then drbdadm adjust",),
-            )
+@for_each(_used_resources)
+def _check_drbd_io_error(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+    if resource.option("disk", "on-io-error") == "pass_on":
+        yield Problem(
+            subject=f"DRBD {resource.name}",
+            message="an error of the local disk reaches the guest, although the peer has the data",
+            chain="on-io-error pass_on; expected detach",
+            yaml="replication: {on_io_error: detach}",
+            by_hand=("disk { on-io-error detach; }   # in the resource, then drbdadm adjust",),
+        )
 
 
-def _check_drbd_io_error(facts: Facts) -> Iterator[RuleResult]:
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        handler = (resource.option("disk", "on-io-error") if resource else None) or ""
-        if resource and handler == "pass_on":
-            yield Problem(
-                subject=f"DRBD {resource.name}",
-                message="an error of the local disk reaches the guest, although the peer has the data",
-                chain="on-io-error pass_on; expected detach",
-                yaml="replication: {on_io_error: detach}",
-                by_hand=("disk { on-io-error detach; }   # in the resource, then drbdadm adjust",),
-            )
+@for_each(_used_resources)
+def _check_drbd_quorum(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+    if len(resource.hosts) > 2 and (resource.option("options", "quorum") or "off") == "off":
+        yield Problem(
+            subject=f"DRBD {resource.name}",
+            message="no quorum: a replica that is cut off may go on alone",
+            chain=f"{len(resource.hosts)} hosts, quorum off",
+            yaml="the templates set quorum majority for DRBD on three nodes; " + SETUP,
+            by_hand=("options { quorum majority; on-no-quorum suspend-io; }   # then drbdadm adjust",),
+        )
 
 
-def _check_drbd_quorum(facts: Facts) -> Iterator[RuleResult]:
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        if resource and len(resource.hosts) > 2 and (resource.option("options", "quorum") or "off") == "off":
-            yield Problem(
-                subject=f"DRBD {resource.name}",
-                message="no quorum: a replica that is cut off may go on alone",
-                chain=f"{len(resource.hosts)} hosts, quorum off",
-                yaml="the templates set quorum majority for DRBD on three nodes; " + SETUP,
-                by_hand=("options { quorum majority; on-no-quorum suspend-io; }   # then drbdadm adjust",),
-            )
-
-
-def _check_drbd_verify(facts: Facts) -> Iterator[RuleResult]:
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        if resource and not resource.option("net", "verify-alg"):
-            yield Problem(
-                subject=f"DRBD {resource.name}",
-                message="the replicas cannot be compared: a silent difference shows only after a failover",
-                chain="no verify-alg",
-                yaml="replication: {verify_algorithm: sha256}",
-                by_hand=("net { verify-alg sha256; }   # in the resource, then drbdadm adjust",),
-            )
+@for_each(_used_resources)
+def _check_drbd_verify(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+    if not resource.option("net", "verify-alg"):
+        yield Problem(
+            subject=f"DRBD {resource.name}",
+            message="the replicas cannot be compared: a silent difference shows only after a failover",
+            chain="no verify-alg",
+            yaml="replication: {verify_algorithm: sha256}",
+            by_hand=("net { verify-alg sha256; }   # in the resource, then drbdadm adjust",),
+        )
 
 
 def _check_drbd_authentication(facts: Facts) -> Iterator[RuleResult]:
-    yield from (unknown for _, unknown in _used_resources(facts) if unknown)
-    used = {resource.name for resource, _unknown in _used_resources(facts) if resource}
-    for node, unknown in nodes_with(facts, "drbd") if used else ():
-        if unknown:
-            yield unknown
-        if node is None:
-            continue
+    yield from (each for each in _used_resources(facts) if isinstance(each, Unknown))
+    used = {each.name for each in _used_resources(facts) if not isinstance(each, Unknown)}
+    if not used:
+        return
+    yield from find_unknown_nodes(facts, "drbd")
+    for node in known_nodes(facts, "drbd"):
         resources = (each for each in drbd_conf.parse(node.drbd or "") if each.name in used)
         if names := [each.name for each in resources if not each.option("net", drbd_conf.ALGORITHM)]:
             yield Problem(
@@ -351,10 +320,10 @@ def _check_drbd_authentication(facts: Facts) -> Iterator[RuleResult]:
 def _check_drbd_screen_port(facts: Facts) -> Iterator[RuleResult]:
     for name, ports in facts.pool_ports.items():
         yield from _find_screen_port(f"pool {name}", ports, "pools: ports")
-    for resource, unknown in _used_resources(facts):
-        if unknown:
-            yield unknown
-        if resource:
+    for resource in _used_resources(facts):
+        if isinstance(resource, Unknown):
+            yield resource
+        else:
             numbers = (int(port) for port in resource.ports if port.isdecimal())
             own = [port for port in numbers if not any(port in ports for ports in facts.pool_ports.values())]
             yield from _find_screen_port(f"DRBD {resource.name}", own, "drbd: port")
@@ -372,13 +341,14 @@ def _find_screen_port(subject: str, ports: Iterable[int], field: str) -> Iterato
 
 
 def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
-    yield from (unknown for _, unknown in _used_resources(facts) if unknown)
-    for resource in (each for each, _unknown in _used_resources(facts) if each and each.is_version_9):
+    yield from (each for each in _used_resources(facts) if isinstance(each, Unknown))
+    for resource in (each for each in _used_resources(facts) if not isinstance(each, Unknown) and each.is_version_9):
         with_disk = set(resource.hosts) - set(resource.clients)
-        for node, unknown in nodes_with(facts, "drbd"):
-            if unknown:
-                yield unknown
-            if not node or not any(is_same_node(name, node.uname or node.node) for name in with_disk):
+        for node in list_nodes(facts, "drbd"):
+            if isinstance(node, Unknown):
+                yield node
+                continue
+            if not any(is_same_node(name, node.uname or node.node) for name in with_disk):
                 continue
             subject = f"DRBD {resource.name} on {node.node}"
             name = resource.name
@@ -406,11 +376,11 @@ def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
                 yield Unknown(subject=subject, message=node.why_unknown.get("drbd_max_peers", reason))
 
 
-RULES = (
+RULES = in_area(
+    "drbd",
     Rule(
         id="drbd-fencing",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_fencing,
         looks_at="DRBD's fencing policy.",
@@ -419,7 +389,6 @@ RULES = (
     Rule(
         id="drbd-handlers",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_handlers,
         looks_at="The handlers fence-peer and unfence-peer, with a fencing policy.",
@@ -428,7 +397,6 @@ RULES = (
     Rule(
         id="drbd-client-fencing",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_client_fencing,
         looks_at="The fencing policy towards a host without a disk.",
@@ -437,7 +405,6 @@ RULES = (
     Rule(
         id="drbd-two-primaries",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_two_primaries,
         looks_at="allow-two-primaries without promoted-max=2.",
@@ -446,7 +413,6 @@ RULES = (
     Rule(
         id="drbd-after-split",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_after_split,
         looks_at="after-sb-0pri, after-sb-1pri and after-sb-2pri.",
@@ -455,7 +421,6 @@ RULES = (
     Rule(
         id="drbd-split-writes",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_split_writes,
         looks_at="resource-only and discard-secondary in a promotable clone.",
@@ -464,7 +429,6 @@ RULES = (
     Rule(
         id="drbd-ping",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_ping,
         looks_at="timeout against ping-int and connect-int.",
@@ -473,7 +437,6 @@ RULES = (
     Rule(
         id="drbd-ping-short",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_ping_short,
         looks_at="ping-timeout against 0.3 s.",
@@ -482,7 +445,6 @@ RULES = (
     Rule(
         id="drbd-protocol",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_protocol,
         looks_at="The protocol.",
@@ -491,7 +453,6 @@ RULES = (
     Rule(
         id="drbd-io-error",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_io_error,
         looks_at="on-io-error.",
@@ -500,7 +461,6 @@ RULES = (
     Rule(
         id="drbd-quorum",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_quorum,
         looks_at="DRBD's quorum, with three hosts and more.",
@@ -509,7 +469,6 @@ RULES = (
     Rule(
         id="drbd-max-peers",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_drbd_max_peers,
         looks_at="How many peers the metadata of each replica of DRBD 9 have space for.",
@@ -518,7 +477,6 @@ RULES = (
     Rule(
         id="drbd-authentication",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_drbd_authentication,
         looks_at="cram-hmac-alg, on each node.",
@@ -527,7 +485,6 @@ RULES = (
     Rule(
         id="drbd-screen-port",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_screen_port,
         looks_at="The ports of DRBD resources and pools: none from 5900 to 5999.",
@@ -536,7 +493,6 @@ RULES = (
     Rule(
         id="drbd-verify",
         severity=NOTE,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_verify,
         looks_at="verify-alg.",

@@ -3,10 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha import PROMOTION_SCORE_PREFIX
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.cluster.check.rule import (
+    CIB,
+    ERROR,
+    NODES,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    Unknown,
+    find_unknown_nodes,
+    in_area,
+    known_nodes,
+    required_cib,
+)
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.facts import Facts
 from kvmha.remedy import advise
@@ -14,14 +26,9 @@ from kvmha.tools.libvirt import hook
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT, GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Cib, Expression, is_true
 
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "drbd"
-
 
 def _check_drbd_convert(facts: Facts) -> Iterator[RuleResult]:
-    for name in primary_role.list_retired(facts.cib) if facts.cib is not None else ():
+    for name in primary_role.list_retired(required_cib(facts)):
         yield Problem(
             subject=name,
             message=primary_role.RETIRED,
@@ -33,10 +40,9 @@ def _check_drbd_convert(facts: Facts) -> Iterator[RuleResult]:
 def _check_drbd_hook(facts: Facts) -> Iterator[RuleResult]:
     if not any(map(primary_role.list_named, facts.resources((GUEST_AGENT,)))):
         return
-    for node, unknown in nodes_with(facts, "has_libvirt_hook"):
-        if unknown:
-            yield unknown
-        elif node and not node.has_libvirt_hook:
+    yield from find_unknown_nodes(facts, "has_libvirt_hook")
+    for node in known_nodes(facts, "has_libvirt_hook"):
+        if not node.has_libvirt_hook:
             yield Problem(
                 subject=node.node,
                 message="no guest on DRBD can migrate to this node: its libvirt lacks the hook that promotes the disks",
@@ -49,9 +55,7 @@ def _check_drbd_hook(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_drbd_untied(facts: Facts) -> Iterator[RuleResult]:
-    live = facts.cib
-    if live is None:
-        return
+    live = required_cib(facts)
     ties = primary_role.list_ties(live)
     in_sets = {name for each in live.colocations for one in each.sets for name in one.resources}
     for guest in facts.resources((GUEST_AGENT,)):
@@ -95,11 +99,11 @@ def _list_lacking(live: Cib, guest: str, disk: str) -> Iterator[str]:
         yield f"no rule against nodes without {attribute}"
 
 
-RULES = (
+RULES = in_area(
+    "drbd",
     Rule(
         id="drbd-untied",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_untied,
         looks_at="That drbd_resources of a guest and its constraints name the same disks.",
@@ -108,7 +112,6 @@ RULES = (
     Rule(
         id="drbd-hook",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_drbd_hook,
         looks_at="kvmha's hook of libvirt on each node, if guests hold DRBD disks.",
@@ -117,7 +120,6 @@ RULES = (
     Rule(
         id="drbd-convert",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_convert,
         looks_at="Resources of the former agent DRBDPrimary.",

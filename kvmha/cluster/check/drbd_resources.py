@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.drbd_configuration import (
     PING_INTERVAL_S,
@@ -13,7 +12,18 @@ from kvmha.cluster.check.drbd_configuration import (
     net_number,
 )
 from kvmha.cluster.check.remedies import APPLY, set_timeout
-from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
+from kvmha.cluster.check.rule import (
+    CIB,
+    ERROR,
+    RING,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    in_area,
+    required_cib,
+    required_ring,
+)
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.guest_stacks import GuestStacks
@@ -25,11 +35,6 @@ from kvmha.remedy import advise, advise_step
 from kvmha.tools.drbd.drbd_conf import DrbdResource
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT, GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Resource, is_true
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "drbd"
 
 HANDLER_S = 10.0
 """What a fence-peer handler needs in addition to the fencing: it writes a constraint and waits for the CIB."""
@@ -91,10 +96,6 @@ def _check_drbd_no_clone(facts: Facts) -> Iterator[RuleResult]:
 
 def peer_lost_s(drbd: DrbdResource | None) -> float:
     """Return the seconds after which DRBD has noticed that a peer is gone."""
-    if drbd is None:
-        return timing.peer_lost_s(
-            ping_interval_s=PING_INTERVAL_S, ping_timeout_ds=PING_TIMEOUT_DS, timeout_ds=TIMEOUT_DS
-        )
     return timing.peer_lost_s(
         ping_interval_s=net_number(drbd, "ping-int", PING_INTERVAL_S),
         ping_timeout_ds=net_number(drbd, "ping-timeout", PING_TIMEOUT_DS),
@@ -103,9 +104,7 @@ def peer_lost_s(drbd: DrbdResource | None) -> float:
 
 
 def _check_drbd_promote_time(facts: Facts) -> Iterator[RuleResult]:
-    ring = facts.ring
-    if ring is None:
-        return
+    ring = required_ring(facts)
     for resource in facts.resources((*DRBD_AGENTS, GUEST_AGENT)):
         operation = "promote" if resource.agent in DRBD_AGENTS else "start"
         is_guest = resource.agent == GUEST_AGENT
@@ -130,13 +129,11 @@ def _check_drbd_promote_time(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_drbd_loose(facts: Facts) -> Iterator[RuleResult]:
-    if facts.cib is None:
-        return
     stacks = GuestStacks(facts)
     # Where it is known who needs a disk, storage-untied names the constraint.
     used = facts.ties.colocated | {need.lower for guest in facts.guests for need in stacks.list_needs(guest.id)}
     # No guest has to hold a disk, such as one that a pool keeps; drbd-untied is about those that do.
-    used |= primary_role.list_held(facts.cib).keys()
+    used |= primary_role.list_held(required_cib(facts)).keys()
     for resource in facts.resources(DRBD_AGENTS):
         if not {resource.id, resource.parent} & used:
             around = facts.ties.find_outermost(resource.id)
@@ -150,11 +147,11 @@ def _check_drbd_loose(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-RULES = (
+RULES = in_area(
+    "drbd",
     Rule(
         id="drbd-promoted-max",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_promoted_max,
         looks_at="promoted-max against the agent and allow-two-primaries.",
@@ -163,7 +160,6 @@ RULES = (
     Rule(
         id="drbd-notify",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_notify,
         looks_at="notify of DRBD's clone, unless guests hold its role.",
@@ -172,7 +168,6 @@ RULES = (
     Rule(
         id="drbd-no-clone",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_no_clone,
         looks_at="That DRBD is a clone.",
@@ -181,7 +176,6 @@ RULES = (
     Rule(
         id="drbd-promote-time",
         severity=ERROR,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_drbd_promote_time,
         looks_at="The timeout of a promotion against DRBD's detection, token and consensus, and the handler.",
@@ -190,7 +184,6 @@ RULES = (
     Rule(
         id="drbd-loose",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_drbd_loose,
         looks_at="That a resource is colocated with each DRBD clone.",

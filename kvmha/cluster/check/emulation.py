@@ -3,32 +3,36 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.guests import AREA
-from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes, nodes_with
+from kvmha.cluster.check.rule import (
+    CIB,
+    NODES,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    find_unknown_nodes,
+    for_each_node,
+    in_area,
+)
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
+from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.accelerator import DEVICE, EMULATED
 
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
 
-
-def _check_no_kvm(facts: Facts) -> Iterator[RuleResult]:
-    for node, unknown in nodes_with(facts, "has_kvm"):
-        if unknown:
-            yield unknown
-        elif node and not node.has_kvm:
-            yield Problem(
-                subject=node.node,
-                message="has no KVM: guests that need it do not start there, and new ones are emulated",
-                chain=f"there is no {DEVICE}",
-                by_hand=(
-                    "switch on VT-x or AMD-V (SVM) in the host's firmware; dmesg | grep -i kvm shows what is missing",
-                ),
-            )
+@for_each_node("has_kvm")
+def _check_no_kvm(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+    if not node.has_kvm:
+        yield Problem(
+            subject=node.node,
+            message="has no KVM: guests that need it do not start there, and new ones are emulated",
+            chain=f"there is no {DEVICE}",
+            by_hand=(
+                "switch on VT-x or AMD-V (SVM) in the host's firmware; dmesg | grep -i kvm shows what is missing",
+            ),
+        )
 
 
 def _check_emulated_guest(facts: Facts) -> Iterator[RuleResult]:
@@ -52,11 +56,11 @@ def _check_emulated_guest(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-RULES = (
+RULES = in_area(
+    "guests",
     Rule(
         id="no-kvm",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_no_kvm,
         looks_at="Whether each node has /dev/kvm.",
@@ -65,7 +69,6 @@ RULES = (
     Rule(
         id="emulated-guest",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_emulated_guest,
         looks_at="The type of each guest, in its definition and as it runs.",

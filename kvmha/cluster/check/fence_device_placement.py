@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule
+from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule, RuleResult, in_area, required_ring
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import Outlet, list_levels, list_outlets
 from kvmha.cluster.facts.records import FenceDevice
@@ -14,11 +13,6 @@ from kvmha.policy.fencing.fencing_levels import MAINS_LOST, SWITCHES, UNKNOWN, k
 from kvmha.policy.networks.network_links import normalize_address
 from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise, advise_step
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "fencing"
 
 
 def _check_fencing_same_device(facts: Facts) -> Iterator[RuleResult]:
@@ -55,9 +49,7 @@ def _list_own_switches(facts: Facts, node: str) -> list[FenceDevice]:
 
 
 def _check_fencing_on_node(facts: Facts) -> Iterator[RuleResult]:
-    if facts.ring is None:
-        return
-    addresses = {address: node.name for node in facts.ring.nodes for _, address in node.addresses}
+    addresses = {address: node.name for node in required_ring(facts).nodes for _, address in node.addresses}
     for device in facts.fence_devices:
         owner = addresses.get(normalize_address(device.address))
         if owner:
@@ -71,9 +63,7 @@ def _check_fencing_on_node(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_fencing_network(facts: Facts) -> Iterator[RuleResult]:
-    ring = facts.ring
-    if ring is None:
-        return
+    ring = required_ring(facts)
     networks = set()
     for number in ring.links:
         addresses = (_parse_address(address) for _, address in ring.addresses(number))
@@ -130,11 +120,11 @@ def _has_drbd(facts: Facts) -> bool:
     return bool(facts.pool_ports) or any(resource.agent.lower().endswith(":drbd") for resource in resources)
 
 
-RULES = (
+RULES = in_area(
+    "fencing",
     Rule(
         id="fencing-same-device",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_same_device,
         looks_at="The addresses and plugs of the fence devices.",
@@ -143,7 +133,6 @@ RULES = (
     Rule(
         id="fencing-on-node",
         severity=ERROR,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_fencing_on_node,
         looks_at="That no fence device has the address of a node.",
@@ -152,7 +141,6 @@ RULES = (
     Rule(
         id="fencing-network",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_fencing_network,
         looks_at="The network of the fence devices against that of corosync's only link.",
@@ -161,7 +149,6 @@ RULES = (
     Rule(
         id="fencing-power",
         severity=NOTE,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_power,
         looks_at="That each node has a fencing level without its own management controller.",

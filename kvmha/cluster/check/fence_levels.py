@@ -3,20 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule
+from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, RuleResult, in_area, required_cib
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import Outlet, get_configured, list_levels, list_outlets
 from kvmha.policy.fencing.fencing_levels import ISOLATES, MAINS, WATCHDOG, Level, dependency_of, is_target
 from kvmha.policy.fencing.power_agents import STRIP_AGENTS
 from kvmha.policy.values.formats import format_count
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "fencing"
 
 RUNS_ON = "fencing succeeds while the node runs on, and its guests start a second time"
 
@@ -42,12 +36,10 @@ def _advise_joining(node: str, level: Level, device: str) -> tuple[str, ...]:
 
 
 def _check_stranger(facts: Facts) -> Iterator[RuleResult]:
-    if facts.cib is None:
-        return
     devices = {device.id: device for device in facts.fence_devices}
     # Pacemaker has a device of this name of its own then (*Pacemaker Explained*, stonith-watchdog-timeout).
     built_in = (WATCHDOG,) if facts.watchdog_wait_s else ()
-    for level in facts.cib.levels:
+    for level in required_cib(facts).levels:
         subject = f"level {level.index} of {level.target}"
         lacking = [name for name in level.devices if name not in devices and name not in built_in]
         if lacking:
@@ -152,11 +144,11 @@ def _check_mixed(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-RULES = (
+RULES = in_area(
+    "fencing",
     Rule(
         id="fencing-level-stranger",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_stranger,
         looks_at="The devices that a fencing level names.",
@@ -165,7 +157,6 @@ RULES = (
     Rule(
         id="fencing-no-effect",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_no_effect,
         looks_at="Levels with fence_heuristics_ping alone.",
@@ -174,7 +165,6 @@ RULES = (
     Rule(
         id="fencing-isolates",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_isolates,
         looks_at="Levels that only cut off disks or ports.",
@@ -183,7 +173,6 @@ RULES = (
     Rule(
         id="fencing-one-cable",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_one_cable,
         looks_at="The outlets of each level of power strips.",
@@ -192,7 +181,6 @@ RULES = (
     Rule(
         id="fencing-level-mixed",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_mixed,
         looks_at="A controller and a strip in one level.",

@@ -4,21 +4,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import APPLY, set_property
-from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
+from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule, RuleResult, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import get_configured, list_levels
 from kvmha.cluster.facts.records import FenceDevice
 from kvmha.policy.cluster.cluster_snapshot import parse_score
 from kvmha.policy.fencing.fencing_levels import predict_course
 from kvmha.policy.values.formats import format_count, format_exact_seconds
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "fencing"
 
 DELAY_S = 5
 """The delay before the preferred node is fenced, as suggested in cluster.yaml."""
@@ -185,7 +179,7 @@ def _check_priority_delay_tie(facts: Facts) -> Iterator[RuleResult]:
 
 def _check_priority_delay_idle(facts: Facts) -> Iterator[RuleResult]:
     delay = facts.seconds("priority-fencing-delay", 0.0)
-    if not delay or facts.cib is None or not facts.guests:
+    if not delay or not facts.guests:
         return
     if not any(parse_score(guest.resource.meta.get("priority", "")) for guest in facts.guests):
         yield Problem(
@@ -198,11 +192,11 @@ def _check_priority_delay_idle(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-RULES = (
+RULES = in_area(
+    "fencing",
     Rule(
         id="fencing-race",
         severity=ERROR,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_fencing_race,
         looks_at="The delays of the fence devices of a pair.",
@@ -211,7 +205,6 @@ RULES = (
     Rule(
         id="fencing-head-start",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_fencing_head_start,
         looks_at="How far apart the delays of a pair are.",
@@ -220,7 +213,6 @@ RULES = (
     Rule(
         id="fencing-chance",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_fencing_chance,
         looks_at="pcmk_delay_max on a pair without a fixed delay.",
@@ -229,7 +221,6 @@ RULES = (
     Rule(
         id="priority-delay-short",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_priority_delay_short,
         looks_at="priority-fencing-delay against the delays of the devices.",
@@ -238,7 +229,6 @@ RULES = (
     Rule(
         id="fencing-delay-sum",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_delays_add_up,
         looks_at="Delays on several devices of one node of a pair.",
@@ -247,7 +237,6 @@ RULES = (
     Rule(
         id="priority-delay-tie",
         severity=ERROR,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_priority_delay_tie,
         looks_at="priority-fencing-delay of a pair without a fixed delay of a device.",
@@ -256,7 +245,6 @@ RULES = (
     Rule(
         id="priority-delay-idle",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_priority_delay_idle,
         looks_at="priority-fencing-delay without a guest that has a priority.",

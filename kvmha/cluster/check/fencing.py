@@ -3,25 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import APPLY, set_operation, set_property
-from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule
+from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule, RuleResult, in_area, required_cib
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.fence_times import fence_action, fence_timeout, find_needed_time
 from kvmha.cluster.facts.records import FenceDevice
 from kvmha.policy.cluster.cluster_snapshot import parse_score
 from kvmha.policy.fencing import fencing_levels
-from kvmha.policy.fencing.power_agents import CHASSIS_AGENTS, CONTROLLER_AGENTS, POWER_ON_ALERT, POWER_ON_NODES
+from kvmha.policy.fencing.power_agents import CHASSIS_AGENTS, CONTROLLER_AGENTS, POWER_ON_ALERT
 from kvmha.policy.values.formats import format_exact_seconds, format_list
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib.properties import is_fencing_concurrent, version_of
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "fencing"
 
 NAMES_PLUG = (3, 0, 1)
 """Since this release Pacemaker passes the target as ``plug`` if an agent has both (stonith__default_host_arg)."""
@@ -141,7 +135,7 @@ def _check_fencing_cycle(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _monitor_commands(facts: Facts, device: FenceDevice) -> tuple[str, ...]:
-    resource = facts.cib.resource(device.id) if facts.cib is not None else None
+    resource = required_cib(facts).resource(device.id)
     options = {"interval": "60s", "timeout": "60s", "enabled": ""}
     return set_operation(facts, resource, "monitor", options) if resource is not None else ()
 
@@ -163,10 +157,9 @@ def _check_fencing_self(facts: Facts) -> Iterator[RuleResult]:
         for target in device.targets or ():
             others = [name for name in names if name != target]
             if others and all(name in device.banned for name in others):
-                locations = facts.cib.locations if facts.cib is not None else ()
                 bans = [
                     location.id
-                    for location in locations
+                    for location in required_cib(facts).locations
                     if location.resource == device.id
                     and location.node in others
                     and (parse_score(location.score) or 0) < 0
@@ -180,7 +173,7 @@ def _check_fencing_self(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_fencing_serial(facts: Facts) -> Iterator[RuleResult]:
-    usual = is_fencing_concurrent(facts.cib.properties) if facts.cib is not None else None
+    usual = is_fencing_concurrent(required_cib(facts).properties)
     if len(facts.node_names) > 2 and not facts.is_on("concurrent-fencing", default=usual is not False):
         value = facts.property_("concurrent-fencing")
         version = facts.property_("dc-version").partition("-")[0]
@@ -195,7 +188,7 @@ def _check_fencing_serial(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_fencing_outlet(facts: Facts) -> Iterator[RuleResult]:
-    version = version_of(facts.cib.properties) if facts.cib is not None else ()
+    version = version_of(required_cib(facts).properties)
     if version >= NAMES_PLUG:
         for device in facts.fence_devices:
             outlet = device.params.get("port", "")
@@ -220,13 +213,7 @@ def _check_fencing_stays_off(facts: Facts) -> Iterator[RuleResult]:
             commands=(set_property(facts, "stonith-action", "reboot"),),
         )
         return
-    alerts = facts.cib.alerts if facts.cib is not None else ()
-    come_back = {
-        name
-        for alert in alerts
-        if alert.path == POWER_ON_ALERT
-        for name in alert.params.get(POWER_ON_NODES, "").split()
-    }
+    come_back = facts.nodes_powered_on_later
     for device in facts.fence_devices:
         if device.params.get("pcmk_reboot_action") in ("off", "poweroff") and not come_back.issuperset(
             device.targets or ()
@@ -241,11 +228,11 @@ def _check_fencing_stays_off(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-RULES = (
+RULES = in_area(
+    "fencing",
     Rule(
         id="fencing-off",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_off,
         looks_at="stonith-enabled.",
@@ -254,7 +241,6 @@ RULES = (
     Rule(
         id="fencing-none",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_none,
         looks_at="That each node has a fence device or a watchdog.",
@@ -263,7 +249,6 @@ RULES = (
     Rule(
         id="fencing-disabled",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_disabled,
         looks_at="target-role of the fence devices.",
@@ -272,7 +257,6 @@ RULES = (
     Rule(
         id="fencing-stranger",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_stranger,
         looks_at="The nodes that a fence device is for.",
@@ -281,7 +265,6 @@ RULES = (
     Rule(
         id="startup-fencing",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_startup_fencing,
         looks_at="startup-fencing.",
@@ -290,7 +273,6 @@ RULES = (
     Rule(
         id="fencing-timeout",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_timeout,
         looks_at="stonith-timeout, or the device's own timeout, against the time that the fence agent may take.",
@@ -299,7 +281,6 @@ RULES = (
     Rule(
         id="fencing-cycle",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_cycle,
         looks_at="method=cycle.",
@@ -308,7 +289,6 @@ RULES = (
     Rule(
         id="fencing-unwatched",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_unwatched,
         looks_at="The monitor of each fence device.",
@@ -317,7 +297,6 @@ RULES = (
     Rule(
         id="fencing-self",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_self,
         looks_at="Where a fence device may run.",
@@ -326,7 +305,6 @@ RULES = (
     Rule(
         id="fencing-serial",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_serial,
         looks_at="concurrent-fencing.",
@@ -335,7 +313,6 @@ RULES = (
     Rule(
         id="fencing-outlet",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_outlet,
         looks_at="Devices with port but without pcmk_host_argument, with Pacemaker 3.0.1 or later.",
@@ -344,7 +321,6 @@ RULES = (
     Rule(
         id="fencing-stays-off",
         severity=NOTE,
-        area=AREA,
         needs=(CIB,),
         find=_check_fencing_stays_off,
         looks_at="stonith-action=off, and pcmk_reboot_action=off without the alert that switches the node on again.",

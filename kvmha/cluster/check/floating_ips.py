@@ -3,10 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import APPLY
-from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule
+from kvmha.cluster.check.rule import (
+    CIB,
+    ERROR,
+    RING,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    in_area,
+    required_cib,
+    required_ring,
+)
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import ADDRESS_AGENTS
 from kvmha.cluster.facts.ties import ACTION_OF_ROLE, START, split_colocation
@@ -14,11 +24,6 @@ from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.networks.network_links import normalize_address
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Cib, Colocation, Resource, is_true, parse_interval_ms
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "addresses"
 
 BOOTH_AGENT = "ocf:pacemaker:booth-site"
 """A guest needs it on any node, so its address can move without the guest."""
@@ -39,10 +44,8 @@ def _check_same_address(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_address_of_node(facts: Facts) -> Iterator[RuleResult]:
-    ring = facts.ring
-    addresses = (
-        {normalize_address(address): node.name for node in ring.nodes for _, address in node.addresses} if ring else {}
-    )
+    nodes = required_ring(facts).nodes
+    addresses = {normalize_address(address): node.name for node in nodes for _, address in node.addresses}
     for resource in facts.resources(ADDRESS_AGENTS):
         owner = addresses.get(normalize_address(resource.params.get("ip", "")))
         if owner:
@@ -57,11 +60,9 @@ def _check_address_of_node(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_address_order(facts: Facts) -> Iterator[RuleResult]:
-    if facts.cib is None:
-        return
     guests = {guest.id for guest in facts.guests}
     for resource in facts.resources(ADDRESS_AGENTS):
-        for colocation in facts.cib.colocations:
+        for colocation in required_cib(facts).colocations:
             guest = colocation.with_resource
             if colocation.resource == resource.id and guest in guests and not _is_ordered(facts, guest, resource.id):
                 yield Problem(
@@ -79,8 +80,6 @@ def _is_ordered(facts: Facts, one: str, other: str) -> bool:
 
 
 def _check_address_restarts(facts: Facts) -> Iterator[RuleResult]:
-    if facts.cib is None:
-        return
     required = {guest.id: _list_required(facts, guest.id) for guest in facts.guests}
     for address in facts.resources(ADDRESS_AGENTS):
         if needing := [guest for guest, names in required.items() if address.id in names]:
@@ -91,7 +90,7 @@ def _check_address_restarts(facts: Facts) -> Iterator[RuleResult]:
                 by_hand=(f"tie {address.id} to {needing[0]} the other way round, and give it critical=false",),
             )
             continue
-        for tie in _list_influences(facts, facts.cib, address):
+        for tie in _list_influences(facts, required_cib(facts), address):
             drawn = [guest.id for guest in facts.guests if _is_drawn(facts, tie, guest.resource)]
             if not drawn:
                 continue
@@ -150,9 +149,7 @@ def _is_drawn(facts: Facts, tie: Colocation, guest: Resource) -> bool:
 
 
 def _check_address_banned(facts: Facts) -> Iterator[RuleResult]:
-    if facts.cib is None:
-        return
-    locations = facts.cib.locations
+    locations = required_cib(facts).locations
     bans = {(each.resource, each.node) for each in locations if each.node and parse_score(each.score) == -INFINITY}
     for address in facts.resources(ADDRESS_AGENTS):
         for guest in sorted(facts.ties.list_beside(address.id) & {guest.id for guest in facts.guests}):
@@ -179,11 +176,11 @@ def _check_address_unwatched(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-RULES = (
+RULES = in_area(
+    "addresses",
     Rule(
         id="same-address",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_same_address,
         looks_at="The addresses of all floating IPs.",
@@ -192,7 +189,6 @@ RULES = (
     Rule(
         id="address-of-node",
         severity=ERROR,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_address_of_node,
         looks_at="The addresses of the floating IPs against those of the nodes.",
@@ -201,7 +197,6 @@ RULES = (
     Rule(
         id="address-order",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_address_order,
         looks_at="That a floating IP starts after the guest that it follows.",
@@ -210,7 +205,6 @@ RULES = (
     Rule(
         id="address-restarts-guest",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_address_restarts,
         looks_at="Groups, colocations and orders by which a floating IP moves or stops a guest.",
@@ -219,7 +213,6 @@ RULES = (
     Rule(
         id="address-banned",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_address_banned,
         looks_at="The nodes of a floating IP against those of the guest that it follows.",
@@ -228,7 +221,6 @@ RULES = (
     Rule(
         id="address-unwatched",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_address_unwatched,
         looks_at="The monitor of each floating IP.",

@@ -3,18 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.guests import AREA
-from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, Unknown
+from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, RuleResult, Unknown, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.guest_stacks import GuestStacks, Need
 from kvmha.cluster.facts.ties import INVERSE, PROMOTE, START, Ties, invert
 from kvmha.record import Record
 from kvmha.remedy import advise_step
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
 
 
 class MissingTie(Record):
@@ -107,11 +102,11 @@ def _find_risk(facts: Facts, missing: Sequence[MissingTie]) -> str:
     return f"Pacemaker would stop or move {', '.join(disrupted)}" if disrupted else ""
 
 
-RULES = (
+RULES = in_area(
+    "guests",
     Rule(
         id="storage-untied",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=lambda facts: _check_ties(facts, of_failover=True),
         looks_at="Colocations and orders with what a guest stands on, if that moves.",
@@ -120,7 +115,6 @@ RULES = (
     Rule(
         id="tie-missing",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=lambda facts: _check_ties(facts, of_failover=False),
         looks_at="The same with clones on all nodes; the order of the stops.",

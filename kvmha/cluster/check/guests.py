@@ -5,7 +5,6 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import set_meta
 from kvmha.cluster.check.rule import (
@@ -16,9 +15,13 @@ from kvmha.cluster.check.rule import (
     WARNING,
     Problem,
     Rule,
+    RuleResult,
     Unknown,
     find_unknown_nodes,
-    nodes_with,
+    for_each_node,
+    in_area,
+    known_nodes,
+    required_cib,
 )
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.guest_stacks import GuestStacks
@@ -26,14 +29,10 @@ from kvmha.cluster.facts.records import KEPT, GuestFacts
 from kvmha.policy.cluster.cluster_snapshot import parse_score
 from kvmha.policy.disks.disk_places import OTHER_DISK
 from kvmha.policy.guests import guest_uses
+from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "guests"
 
 LEFTOVERS = ("cli-ban-", "cli-prefer-", "cli-standby-")
 """Prefixes of the constraints that crm_resource --move and --ban leave behind."""
@@ -120,21 +119,18 @@ def _check_same_guest(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_same_uuid(facts: Facts) -> Iterator[RuleResult]:
-    for node, unknown in nodes_with(facts, "definitions"):
-        if unknown:
-            yield unknown
-        paths: dict[str, str] = {}
-        if node:
-            for definition in node.definitions or ():
-                if definition.uuid and paths.setdefault(definition.uuid, definition.path) != definition.path:
-                    yield Problem(
-                        subject=node.node if node else "",
-                        message=f"{definition.path} has the same UUID as {paths[definition.uuid]}: only "
-                        "one of the guests can run on a node",
-                        chain=f"uuid {definition.uuid}",
-                        by_hand=(f"give {definition.path} a <uuid> of its own on every node: uuidgen",),
-                    )
+@for_each_node("definitions")
+def _check_same_uuid(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+    paths: dict[str, str] = {}
+    for definition in node.definitions or ():
+        if definition.uuid and paths.setdefault(definition.uuid, definition.path) != definition.path:
+            yield Problem(
+                subject=node.node,
+                message=f"{definition.path} has the same UUID as {paths[definition.uuid]}: only "
+                "one of the guests can run on a node",
+                chain=f"uuid {definition.uuid}",
+                by_hand=(f"give {definition.path} a <uuid> of its own on every node: uuidgen",),
+            )
 
 
 def _check_conflicts(facts: Facts, *codes: str) -> Iterator[RuleResult]:
@@ -154,7 +150,7 @@ def _check_definition(facts: Facts) -> Iterator[RuleResult]:
     for guest in facts.guests:
         yield from find_unknown_nodes(facts, "definitions")
         path = guest.resource.params.get("config", "")
-        nodes = (node for node, _ in nodes_with(facts, "definitions") if node)
+        nodes = known_nodes(facts, "definitions")
         seen = {node.node: each for node in nodes for each in node.definitions or () if path and each.path == path}
         is_mounted = stacks.is_brought(path)
         by_digest: dict[str, list[str]] = {}
@@ -184,8 +180,8 @@ def _check_definition(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_start_files(facts: Facts) -> Iterator[RuleResult]:
-    for _, unknown in nodes_with(facts, "definitions"):
-        if unknown and unknown.subject not in facts.missing_by_node:
+    for unknown in find_unknown_nodes(facts, "definitions"):
+        if unknown.subject not in facts.missing_by_node:
             yield unknown
     for guest in facts.guests:
         for node, lacking in sorted(guest.missing.items()):
@@ -237,22 +233,18 @@ def _check_endless_locks(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_autostart(facts: Facts) -> Iterator[RuleResult]:
-    for node, unknown in nodes_with(facts, "autostarted"):
-        if unknown or node is None:
-            if unknown:
-                yield unknown
-            continue
-        names = {definition.name for definition in node.definitions or () if definition.name}
-        names |= {guest.resource.params.get("domain", "") or guest.id for guest in facts.guests}
-        for name in node.autostarted or ():
-            if name in names:
-                yield Problem(
-                    subject=node.node,
-                    message=f"libvirt autostarts {name} at boot, although the guest may run on another node",
-                    chain=f"/etc/libvirt/qemu/autostart/{name}.xml",
-                    by_hand=(advise_step(f"virsh autostart --disable {name}", node=node.node),),
-                )
+@for_each_node("autostarted")
+def _check_autostart(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+    names = {definition.name for definition in node.definitions or () if definition.name}
+    names |= {guest.resource.params.get("domain", "") or guest.id for guest in facts.guests}
+    for name in node.autostarted or ():
+        if name in names:
+            yield Problem(
+                subject=node.node,
+                message=f"libvirt autostarts {name} at boot, although the guest may run on another node",
+                chain=f"/etc/libvirt/qemu/autostart/{name}.xml",
+                by_hand=(advise_step(f"virsh autostart --disable {name}", node=node.node),),
+            )
 
 
 def _check_guest_remark(facts: Facts) -> Iterator[RuleResult]:
@@ -275,32 +267,32 @@ def _check_guest_remark(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_leftover_move(facts: Facts) -> Iterator[RuleResult]:
-    if facts.cib is not None:
-        for location in facts.cib.locations:
-            if location.id.startswith(LEFTOVERS):
-                command = f"pcs resource clear {location.resource}"
-                stays = _stays_on_its_node(facts, location.resource)
-                yield Problem(
-                    subject=location.resource,
-                    message="a manual move left a constraint behind, which pins the resource to a node, "
-                    "or bans it from one, for ever",
-                    chain=f"{location.id}: score {location.score or '-'} on {location.node or 'a node'}",
-                    commands=(command,) if stays else (),
-                    by_hand=() if stays else (advise_step(command, "it may move at once"),),
-                )
+    for location in required_cib(facts).locations:
+        if location.id.startswith(LEFTOVERS):
+            command = f"pcs resource clear {location.resource}"
+            stays = _stays_on_its_node(facts, location.resource)
+            yield Problem(
+                subject=location.resource,
+                message="a manual move left a constraint behind, which pins the resource to a node, "
+                "or bans it from one, for ever",
+                chain=f"{location.id}: score {location.score or '-'} on {location.node or 'a node'}",
+                commands=(command,) if stays else (),
+                by_hand=() if stays else (advise_step(command, "it may move at once"),),
+            )
 
 
 def _stays_on_its_node(facts: Facts, name: str) -> bool:
     """Tell whether a resource stays where it is, whichever node it prefers."""
-    resource = facts.cib.resource(name) if facts.cib is not None else None
-    if facts.cib is None or resource is None:
+    cib = required_cib(facts)
+    resource = cib.resource(name)
+    if resource is None:
         return False
     likes = [
         parse_score(location.score) or 0
-        for location in facts.cib.locations
+        for location in cib.locations
         if location.resource == name and not location.id.startswith(LEFTOVERS)
     ]
-    own = parse_score(facts.cib.effective(resource).meta.get("resource-stickiness", "0")) or 0
+    own = parse_score(cib.effective(resource).meta.get("resource-stickiness", "0")) or 0
     return own > max(likes, default=0)
 
 
@@ -342,11 +334,11 @@ def _check_no_spare(facts: Facts) -> Iterator[RuleResult]:
             left[node] -= size
 
 
-RULES = (
+RULES = in_area(
+    "guests",
     Rule(
         id="guest-size",
         severity=NOTE,
-        area=AREA,
         needs=(CIB,),
         find=find_unknown_sizes,
         looks_at="That the memory of each guest is known; reports only unknown sizes.",
@@ -355,7 +347,6 @@ RULES = (
     Rule(
         id="guest-memory",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_guest_memory,
         looks_at="The memory of each guest in cluster.yaml and in its definition, where that can be read.",
@@ -364,7 +355,6 @@ RULES = (
     Rule(
         id="guest-immovable",
         severity=NOTE,
-        area=AREA,
         needs=(CIB,),
         find=_check_guest_immovable,
         looks_at="allow-migrate.",
@@ -373,7 +363,6 @@ RULES = (
     Rule(
         id="guest-unmanaged",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_guest_unmanaged,
         looks_at="is-managed and maintenance of each guest.",
@@ -382,7 +371,6 @@ RULES = (
     Rule(
         id="guest-requires",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_guest_requires,
         looks_at="requires of each guest.",
@@ -391,7 +379,6 @@ RULES = (
     Rule(
         id="same-guest",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_same_guest,
         looks_at="config and domain of all guests.",
@@ -400,7 +387,6 @@ RULES = (
     Rule(
         id="same-uuid",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_same_uuid,
         looks_at="The UUIDs in the definitions.",
@@ -409,7 +395,6 @@ RULES = (
     Rule(
         id="same-disk",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=lambda facts: _check_conflicts(facts, guest_uses.SAME_DISK, guest_uses.BELOW_DISK),
         looks_at="The disks of all guests, under each of their names, and the images and devices below them.",
@@ -419,7 +404,6 @@ RULES = (
     Rule(
         id="read-disk",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=lambda facts: _check_conflicts(facts, guest_uses.READ_DISK),
         looks_at="Disks that one guest reads while another one writes to them.",
@@ -428,7 +412,6 @@ RULES = (
     Rule(
         id="same-mac",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=lambda facts: _check_conflicts(facts, guest_uses.SAME_ADDRESS),
         looks_at="The MAC addresses in the definitions.",
@@ -437,7 +420,6 @@ RULES = (
     Rule(
         id="same-port-or-device",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=lambda facts: _check_conflicts(facts, guest_uses.SAME_ON_NODE),
         looks_at="Fixed ports, sockets, names of links, and devices of the host, of guests that may run on one node.",
@@ -446,7 +428,6 @@ RULES = (
     Rule(
         id="definition",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_definition,
         looks_at="The definition of each guest on each node: present, readable, and the same.",
@@ -455,7 +436,6 @@ RULES = (
     Rule(
         id="start-files",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_start_files,
         looks_at="On each node: the files, bridges, pools, secrets and networks that each guest's definition names, "
@@ -465,7 +445,6 @@ RULES = (
     Rule(
         id="endless-locks",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_endless_locks,
         looks_at="Disks on NFS 3.",
@@ -474,7 +453,6 @@ RULES = (
     Rule(
         id="autostart",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_autostart,
         looks_at="libvirt's autostart of the cluster's guests.",
@@ -483,7 +461,6 @@ RULES = (
     Rule(
         id="guest-remark",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_guest_remark,
         looks_at="What the monitors of running guests report (190), such as disks that are not in the definition.",
@@ -492,7 +469,6 @@ RULES = (
     Rule(
         id="leftover-move",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_leftover_move,
         looks_at="Constraints that crm_resource --move and --ban leave behind.",
@@ -501,7 +477,6 @@ RULES = (
     Rule(
         id="guest-too-large",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_guest_too_large,
         looks_at="The memory of each guest against the largest node, where both are known.",
@@ -510,7 +485,6 @@ RULES = (
     Rule(
         id="no-spare",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_no_spare,
         looks_at="For the loss of each node: that every guest fits on the other nodes.",

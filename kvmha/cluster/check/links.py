@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import ONLY_NEW
 from kvmha.cluster.check.rule import (
@@ -15,17 +14,17 @@ from kvmha.cluster.check.rule import (
     WARNING,
     Problem,
     Rule,
+    RuleResult,
     Unknown,
-    nodes_with,
+    find_unknown_nodes,
+    for_each_node,
+    in_area,
+    known_nodes,
     required_ring,
 )
 from kvmha.cluster.facts import Facts
+from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.remedy import advise, advise_step
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "membership"
 
 KNET_OVERHEAD = 28
 """IPv4 and UDP; knet's own header and the encryption are extra (with knet_mtu 0 knet finds the size by itself)."""
@@ -107,37 +106,28 @@ def _network_of(address: str) -> str:
     return str(ipaddress.ip_network(f"{ip}/{24 if ip.version == 4 else 64}", strict=False))
 
 
-def _check_links_one_interface(facts: Facts) -> Iterator[RuleResult]:
+@for_each_node("addresses")
+def _check_links_one_interface(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
     ring = required_ring(facts)
-    for node, unknown in nodes_with(facts, "addresses"):
-        if node is None or node.addresses is None:
-            if unknown:
-                yield unknown
-            continue
-        interfaces: dict[str, int] = {}
-        for number in ring.links:
-            mine = dict(ring.addresses(number)).get(node.node)
-            for address in node.addresses:
-                if address.address == mine and interfaces.setdefault(address.interface, number) != number:
-                    yield Problem(
-                        subject=node.node,
-                        message=f"links {interfaces[address.interface]} and {number} share the interface "
-                        f"{address.interface} and fail together",
-                        yaml="nodes: addresses on interfaces of their own for each link",
-                    )
+    interfaces: dict[str, int] = {}
+    for number in ring.links:
+        mine = dict(ring.addresses(number)).get(node.node)
+        for address in node.addresses or ():
+            if address.address == mine and interfaces.setdefault(address.interface, number) != number:
+                yield Problem(
+                    subject=node.node,
+                    message=f"links {interfaces[address.interface]} and {number} share the interface "
+                    f"{address.interface} and fail together",
+                    yaml="nodes: addresses on interfaces of their own for each link",
+                )
 
 
 def _check_mtu_differs(facts: Facts) -> Iterator[RuleResult]:
     ring = required_ring(facts)
-    nodes = []
-    for node, unknown in nodes_with(facts, "addresses"):
-        if node is not None:
-            nodes.append(node)
-        elif unknown:
-            yield unknown
+    yield from find_unknown_nodes(facts, "addresses")
     for number in ring.links:
         sizes = {}
-        for node in nodes:
+        for node in known_nodes(facts, "addresses"):
             mine = dict(ring.addresses(number)).get(node.node)
             address = next((address for address in node.addresses or () if address.address == mine), None)
             if address is None:
@@ -163,23 +153,20 @@ def _check_mtu_large(facts: Facts) -> Iterator[RuleResult]:
     ring = required_ring(facts)
     if not ring.mtu:
         return
-    for node, unknown in nodes_with(facts, "addresses"):
-        if unknown:
-            yield unknown
+    yield from find_unknown_nodes(facts, "addresses")
+    for node in known_nodes(facts, "addresses"):
         wanted = {address for number in ring.links for name, address in ring.addresses(number)}
-        if node:
-            for address in node.addresses or ():
-                if address.address in wanted and ring.mtu > address.mtu - KNET_OVERHEAD:
-                    yield Problem(
-                        subject=node.node if node else "",
-                        message=f"corosync's packets are too large for {address.interface}",
-                        chain=f"knet_mtu {ring.mtu} > mtu {address.mtu} - {KNET_OVERHEAD} = "
-                        f"{address.mtu - KNET_OVERHEAD}",
-                        yaml="network: leave mtu out, so that knet detects the MTU",
-                        by_hand=(
-                            "take knet_mtu and netmtu out of corosync.conf on every node   # with the cluster stopped",
-                        ),
-                    )
+        for address in node.addresses or ():
+            if address.address in wanted and ring.mtu > address.mtu - KNET_OVERHEAD:
+                yield Problem(
+                    subject=node.node,
+                    message=f"corosync's packets are too large for {address.interface}",
+                    chain=f"knet_mtu {ring.mtu} > mtu {address.mtu} - {KNET_OVERHEAD} = {address.mtu - KNET_OVERHEAD}",
+                    yaml="network: leave mtu out, so that knet detects the MTU",
+                    by_hand=(
+                        "take knet_mtu and netmtu out of corosync.conf on every node   # with the cluster stopped",
+                    ),
+                )
 
 
 def _check_link_mode(facts: Facts) -> Iterator[RuleResult]:
@@ -235,11 +222,11 @@ def _check_address_is_name(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-RULES = (
+RULES = in_area(
+    "membership",
     Rule(
         id="link-failover",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_link_failover,
         looks_at="knet's ping interval and timeout against the token, with more than one link.",
@@ -248,7 +235,6 @@ RULES = (
     Rule(
         id="link-ping",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_link_ping,
         looks_at="knet's ping timeout against its ping interval.",
@@ -257,7 +243,6 @@ RULES = (
     Rule(
         id="one-link",
         severity=WARNING,
-        area=AREA,
         needs=(RING,),
         find=_check_one_link,
         looks_at="The number of links.",
@@ -266,7 +251,6 @@ RULES = (
     Rule(
         id="links-one-network",
         severity=WARNING,
-        area=AREA,
         needs=(RING,),
         find=_check_links_one_network,
         looks_at="The networks of the links (/24 for IPv4, /64 for IPv6).",
@@ -275,7 +259,6 @@ RULES = (
     Rule(
         id="links-one-interface",
         severity=ERROR,
-        area=AREA,
         needs=(RING, NODES),
         find=_check_links_one_interface,
         looks_at="The interfaces that carry the links on each node.",
@@ -284,7 +267,6 @@ RULES = (
     Rule(
         id="mtu-differs",
         severity=ERROR,
-        area=AREA,
         needs=(RING, NODES),
         find=_check_mtu_differs,
         looks_at="The MTU of the interfaces along each link.",
@@ -293,7 +275,6 @@ RULES = (
     Rule(
         id="mtu-large",
         severity=ERROR,
-        area=AREA,
         needs=(RING, NODES),
         find=_check_mtu_large,
         looks_at="knet_mtu or netmtu against the MTU of the interfaces.",
@@ -302,7 +283,6 @@ RULES = (
     Rule(
         id="link-mode",
         severity=WARNING,
-        area=AREA,
         needs=(RING,),
         find=_check_link_mode,
         looks_at="link_mode.",
@@ -311,7 +291,6 @@ RULES = (
     Rule(
         id="encryption-off",
         severity=WARNING,
-        area=AREA,
         needs=(RING,),
         find=_check_encryption_off,
         looks_at="crypto_cipher and crypto_hash.",
@@ -320,7 +299,6 @@ RULES = (
     Rule(
         id="transport-old",
         severity=WARNING,
-        area=AREA,
         needs=(RING,),
         find=_check_transport_old,
         looks_at="corosync's transport.",
@@ -329,7 +307,6 @@ RULES = (
     Rule(
         id="address-is-name",
         severity=NOTE,
-        area=AREA,
         needs=(RING,),
         find=_check_address_is_name,
         looks_at="Host names in place of addresses in corosync.conf.",

@@ -3,19 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import APPLY, set_totem
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, nodes_with, required_ring
+from kvmha.cluster.check.rule import (
+    CIB,
+    ERROR,
+    NODES,
+    NOTE,
+    RING,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    find_unknown_nodes,
+    for_each_node,
+    in_area,
+    known_nodes,
+    required_cib,
+    required_ring,
+)
 from kvmha.cluster.facts import Facts
 from kvmha.policy.drbd.peer_data import is_same_node
+from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.policy.timing import HOLD_MS
 from kvmha.remedy import SHELL, advise_step
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "membership"
 
 TOKEN_LEAST_MS = 1000
 LOST_MOST_MS = 20_000
@@ -156,8 +167,7 @@ def _check_node_id(facts: Facts) -> Iterator[RuleResult]:
 
 def _check_node_name_differs(facts: Facts) -> Iterator[RuleResult]:
     ring = {node.name for node in required_ring(facts).nodes if node.name}
-    assert facts.cib is not None
-    members = {node.name for node in facts.cib.nodes if node.kind in ("", "member")}
+    members = {node.name for node in required_cib(facts).nodes if node.kind in ("", "member")}
     if ring:
         for name in sorted(members - ring):
             yield Problem(
@@ -171,28 +181,23 @@ def _check_node_name_differs(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_uname_differs(facts: Facts) -> Iterator[RuleResult]:
-    for node, unknown in nodes_with(facts, "uname"):
-        if unknown:
-            yield unknown
-        elif node and not is_same_node(node.uname or "", node.node):
-            yield Problem(
-                subject=node.node,
-                message=f"the host is called {node.uname}: programs that use uname -n do not find the node in the "
-                "cluster",
-                chain=f"corosync.conf {node.node}; uname -n {node.uname}",
-                yaml=f"nodes: name: {node.uname}",
-                by_hand=(advise_step(f"hostnamectl set-hostname {node.node}", node=node.node),),
-            )
+@for_each_node("uname")
+def _check_uname_differs(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+    if not is_same_node(node.uname or "", node.node):
+        yield Problem(
+            subject=node.node,
+            message=f"the host is called {node.uname}: programs that use uname -n do not find the node in the cluster",
+            chain=f"corosync.conf {node.node}; uname -n {node.uname}",
+            yaml=f"nodes: name: {node.uname}",
+            by_hand=(advise_step(f"hostnamectl set-hostname {node.node}", node=node.node),),
+        )
 
 
 def _check_conf_differs(facts: Facts) -> Iterator[RuleResult]:
     by_digest: dict[str, list[str]] = {}
-    for node, unknown in nodes_with(facts, "corosync_conf"):
-        if node is not None:
-            by_digest.setdefault(node.corosync_conf or "", []).append(node.node)
-        elif unknown:
-            yield unknown
+    yield from find_unknown_nodes(facts, "corosync_conf")
+    for node in known_nodes(facts, "corosync_conf"):
+        by_digest.setdefault(node.corosync_conf or "", []).append(node.node)
     if len(by_digest) > 1:
         yield Problem(
             subject="corosync.conf",
@@ -208,16 +213,15 @@ def _check_runtime_differs(facts: Facts) -> Iterator[RuleResult]:
     for link in totem.links:
         written[f"interface.{link.number}.knet_ping_interval"] = link.ping_interval
         written[f"interface.{link.number}.knet_ping_timeout"] = link.ping_timeout
-    for node, unknown in nodes_with(facts, "runtime"):
-        if unknown:
-            yield unknown
-        running = (node.runtime or {}) if node else {}
+    yield from find_unknown_nodes(facts, "runtime")
+    for node in known_nodes(facts, "runtime"):
+        running = node.runtime or {}
         others = [
             f"{key} {running[key]} ms, and {wanted} ms in the file"
             for key, wanted in written.items()
             if key in running and running[key] != wanted
         ]
-        if node and others:
+        if others:
             yield Problem(
                 subject=node.node,
                 message="corosync runs with times that differ from corosync.conf, until it is restarted",
@@ -232,11 +236,11 @@ def _check_runtime_differs(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-RULES = (
+RULES = in_area(
+    "membership",
     Rule(
         id="token-short",
         severity=WARNING,
-        area=AREA,
         needs=(RING,),
         find=_check_token_short,
         looks_at="The token timeout against one second.",
@@ -245,7 +249,6 @@ RULES = (
     Rule(
         id="token-long",
         severity=WARNING,
-        area=AREA,
         needs=(RING,),
         find=_check_token_long,
         looks_at="Token and consensus together against 20 seconds.",
@@ -254,7 +257,6 @@ RULES = (
     Rule(
         id="token-coefficient",
         severity=NOTE,
-        area=AREA,
         needs=(RING,),
         find=_check_token_coefficient,
         looks_at="token_coefficient, with three nodes and more.",
@@ -263,7 +265,6 @@ RULES = (
     Rule(
         id="consensus-short",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_consensus_short,
         looks_at="Consensus against token, with three nodes and more.",
@@ -272,7 +273,6 @@ RULES = (
     Rule(
         id="consensus-join",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_consensus_join,
         looks_at="Consensus against the join timeout.",
@@ -281,7 +281,6 @@ RULES = (
     Rule(
         id="consensus-long",
         severity=WARNING,
-        area=AREA,
         needs=(RING,),
         find=_check_consensus_long,
         looks_at="Consensus against twice the token.",
@@ -290,7 +289,6 @@ RULES = (
     Rule(
         id="retransmit-short",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_retransmit_short,
         looks_at="Token over retransmits against corosync's smallest timer.",
@@ -299,7 +297,6 @@ RULES = (
     Rule(
         id="token-rests",
         severity=NOTE,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_token_rests,
         looks_at="How long corosync holds the token on an idle ring, against transition-delay.",
@@ -309,7 +306,6 @@ RULES = (
     Rule(
         id="node-name-missing",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_node_name_missing,
         looks_at="The name of each node in corosync.conf.",
@@ -318,7 +314,6 @@ RULES = (
     Rule(
         id="node-id",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_node_id,
         looks_at="The nodeid of each node in corosync.conf.",
@@ -327,7 +322,6 @@ RULES = (
     Rule(
         id="node-name-differs",
         severity=ERROR,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_node_name_differs,
         looks_at="The names of the nodes in corosync.conf and in the CIB.",
@@ -336,7 +330,6 @@ RULES = (
     Rule(
         id="uname-differs",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_uname_differs,
         looks_at="uname -n of each node against its name in the cluster; the domain may differ.",
@@ -345,7 +338,6 @@ RULES = (
     Rule(
         id="runtime-differs",
         severity=WARNING,
-        area=AREA,
         needs=(RING, NODES),
         find=_check_runtime_differs,
         looks_at="The times of the running corosync against those in corosync.conf.",
@@ -354,7 +346,6 @@ RULES = (
     Rule(
         id="conf-differs",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_conf_differs,
         looks_at="corosync.conf on all nodes.",

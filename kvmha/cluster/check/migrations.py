@@ -4,21 +4,15 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.operations import find_short_timeout
 from kvmha.cluster.check.remedies import APPLY, set_timeout
-from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule, required_ring
+from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule, RuleResult, in_area, required_ring
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy import migration_prediction, timing
 from kvmha.policy.migration_convergence import SCHEDULES, MigrationLimits
 from kvmha.policy.migration_prediction import NONE, predict_migration
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "guests"
 
 DOWNTIME_MS = 300
 """QEMU's default limit of the pause at the end of a migration."""
@@ -193,11 +187,11 @@ def _cannot_converge(facts: Facts, guest: GuestFacts, params: Mapping[str, str])
     return prediction.means == NONE
 
 
-RULES = (
+RULES = in_area(
+    "guests",
     Rule(
         id="migrate-timeout",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_migrate_timeout,
         looks_at="The timeout of migrate_to against the forecast from size, bandwidth and migration-limit.",
@@ -206,7 +200,6 @@ RULES = (
     Rule(
         id="arrive-timeout",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_arrive_timeout,
         looks_at="The timeout of migrate_from.",
@@ -215,7 +208,6 @@ RULES = (
     Rule(
         id="migration-network",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_migration_network,
         looks_at="That migrations have a network of their own.",
@@ -224,7 +216,6 @@ RULES = (
     Rule(
         id="migration-on-link",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_migration_on_link,
         looks_at="migrateuri against the network of corosync's first link.",
@@ -233,7 +224,6 @@ RULES = (
     Rule(
         id="migration-clear",
         severity=NOTE,
-        area=AREA,
         needs=(CIB,),
         find=_check_migration_clear,
         looks_at="migration_transport=tcp.",
@@ -242,7 +232,6 @@ RULES = (
     Rule(
         id="migration-endless",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_migration_endless,
         looks_at="How fast a guest writes to its memory, against the bandwidth.",

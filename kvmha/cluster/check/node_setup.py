@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import SETUP
-from kvmha.cluster.check.rule import ERROR, NODES, NOTE, WARNING, Problem, Rule, nodes_with
+from kvmha.cluster.check.rule import (
+    ERROR,
+    NODES,
+    NOTE,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    find_unknown_nodes,
+    for_each_node,
+    in_area,
+    known_nodes,
+)
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import DRBD_AGENTS
+from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.packages.package_names import APT, REINSTALL
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "hosts"
 
 CONFIGURATIONS = {
     "corosync_conf": ("corosync.conf", "corosync -t"),
@@ -28,19 +35,17 @@ CONFIGURATIONS = {
 LIBVIRT_UNITS = ("libvirtd.service", "virtqemud.service")
 
 
-def _check_clock(facts: Facts) -> Iterator[RuleResult]:
-    for node, unknown in nodes_with(facts, "is_clock_synchronised"):
-        if unknown:
-            yield unknown
-        elif node and not node.is_clock_synchronised:
-            yield Problem(
-                subject=node.node,
-                message="clock not synchronised: failures expire at the wrong time, and the logs of two nodes cannot "
-                "be compared",
-                chain="not synchronised",
-                yaml="hosts: time_servers",
-                by_hand=(advise_step("systemctl enable --now chrony", "chronyd on other systems", node=node.node),),
-            )
+@for_each_node("is_clock_synchronised")
+def _check_clock(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+    if not node.is_clock_synchronised:
+        yield Problem(
+            subject=node.node,
+            message="clock not synchronised: failures expire at the wrong time, and the logs of two nodes cannot "
+            "be compared",
+            chain="not synchronised",
+            yaml="hosts: time_servers",
+            by_hand=(advise_step("systemctl enable --now chrony", "chronyd on other systems", node=node.node),),
+        )
 
 
 def _check_power_key(facts: Facts) -> Iterator[RuleResult]:
@@ -52,10 +57,9 @@ def _check_power_key(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"acpid runs, and acts on the button by {node_facts.acpid_rule}",
                 by_hand=(advise_step("systemctl disable --now acpid.service acpid.socket", node=node_facts.node),),
             )
-    for node, unknown in nodes_with(facts, "power_key"):
-        if unknown:
-            yield unknown
-        elif node and node.power_key not in ("ignore", ""):
+    yield from find_unknown_nodes(facts, "power_key")
+    for node in known_nodes(facts, "power_key"):
+        if node.power_key not in ("ignore", ""):
             yield Problem(
                 subject=node.node,
                 message="shuts down cleanly when its power button is pressed, so fencing by the button takes minutes",
@@ -67,64 +71,56 @@ def _check_power_key(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_libvirt_guests(facts: Facts) -> Iterator[RuleResult]:
-    for node, unknown in nodes_with(facts, "units"):
-        if unknown:
-            yield unknown
-        unit = node.unit("libvirt-guests.service") if node else None
-        if node and unit and unit.is_enabled:
-            yield Problem(
-                subject=node.node,
-                message="libvirt-guests.service suspends or stops guests at shutdown and starts them at boot, without "
-                "the cluster",
-                chain="libvirt-guests.service is enabled",
-                yaml="the templates disable the service; " + SETUP,
-                by_hand=(advise_step("systemctl disable libvirt-guests.service", node=node.node),),
-            )
+@for_each_node("units")
+def _check_libvirt_guests(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+    unit = node.unit("libvirt-guests.service")
+    if unit and unit.is_enabled:
+        yield Problem(
+            subject=node.node,
+            message="libvirt-guests.service suspends or stops guests at shutdown and starts them at boot, without "
+            "the cluster",
+            chain="libvirt-guests.service is enabled",
+            yaml="the templates disable the service; " + SETUP,
+            by_hand=(advise_step("systemctl disable libvirt-guests.service", node=node.node),),
+        )
 
 
-def _check_shutdown_order(facts: Facts) -> Iterator[RuleResult]:
-    for node, unknown in nodes_with(facts, "units"):
-        if unknown:
-            yield unknown
-        pacemaker = node.unit("pacemaker.service") if node else None
-        manager = node.package_manager if node else APT
-        if node and pacemaker and pacemaker.is_installed:
-            for name in LIBVIRT_UNITS:
-                unit = node.unit(name) if node else None
-                if unit and unit.is_installed and pacemaker and name not in pacemaker.after:
-                    yield Problem(
-                        subject=node.node if node else "",
-                        message=f"at shutdown {name} stops before the cluster has moved the guests, and "
-                        "the node is fenced",
-                        chain=f"pacemaker.service is not After={name}",
-                        by_hand=(
-                            advise_step(
-                                f"{REINSTALL.get(manager, REINSTALL[APT])} kvmha-agents",
-                                "brings the drop-in for pacemaker.service that sets the order",
-                                node=node.node if node else "",
-                            ),
+@for_each_node("units")
+def _check_shutdown_order(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+    pacemaker = node.unit("pacemaker.service")
+    if pacemaker and pacemaker.is_installed:
+        for name in LIBVIRT_UNITS:
+            unit = node.unit(name)
+            if unit and unit.is_installed and name not in pacemaker.after:
+                yield Problem(
+                    subject=node.node,
+                    message=f"at shutdown {name} stops before the cluster has moved the guests, and the node is fenced",
+                    chain=f"pacemaker.service is not After={name}",
+                    by_hand=(
+                        advise_step(
+                            f"{REINSTALL.get(node.package_manager, REINSTALL[APT])} kvmha-agents",
+                            "brings the drop-in for pacemaker.service that sets the order",
+                            node=node.node,
                         ),
-                    )
+                    ),
+                )
 
 
-def _check_cluster_not_enabled(facts: Facts) -> Iterator[RuleResult]:
-    for node, unknown in nodes_with(facts, "units"):
-        if unknown:
-            yield unknown
-        lacking = [
-            name
-            for name in ("corosync.service", "pacemaker.service")
-            if node and (unit := node.unit(name)) and unit.is_installed and not unit.is_enabled
-        ]
-        if node and lacking:
-            yield Problem(
-                subject=node.node,
-                message="the cluster does not start at boot: after fencing the node stays out, and the next failure "
-                "finds no spare",
-                chain=f"{format_list(lacking)} not enabled",
-                by_hand=(advise(f"pcs cluster enable {node.node}"),),
-            )
+@for_each_node("units")
+def _check_cluster_not_enabled(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+    lacking = [
+        name
+        for name in ("corosync.service", "pacemaker.service")
+        if (unit := node.unit(name)) and unit.is_installed and not unit.is_enabled
+    ]
+    if lacking:
+        yield Problem(
+            subject=node.node,
+            message="the cluster does not start at boot: after fencing the node stays out, and the next failure "
+            "finds no spare",
+            chain=f"{format_list(lacking)} not enabled",
+            by_hand=(advise(f"pcs cluster enable {node.node}"),),
+        )
 
 
 def _check_cold_start(facts: Facts) -> Iterator[RuleResult]:
@@ -141,68 +137,57 @@ def _check_cold_start(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_two_libvirts(facts: Facts) -> Iterator[RuleResult]:
-    for node, unknown in nodes_with(facts, "units"):
-        if unknown:
-            yield unknown
-        # Either is started by its socket, too.
-        units = [unit.name for unit in (node and node.units) or () if unit.is_enabled]
-        enabled = [
-            next((name for name in units if name.startswith(daemon)), "") for daemon in ("libvirtd.", "virtqemud.")
-        ]
-        if node and all(enabled):
+@for_each_node("units")
+def _check_two_libvirts(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+    # Either is started by its socket, too.
+    units = [unit.name for unit in node.units or () if unit.is_enabled]
+    enabled = [next((name for name in units if name.startswith(daemon)), "") for daemon in ("libvirtd.", "virtqemud.")]
+    if all(enabled):
+        yield Problem(
+            subject=node.node,
+            message="two libvirt daemons manage the same guests, and each daemon knows only some of the guests",
+            chain=f"{format_list(enabled)} are enabled",
+            by_hand=(
+                advise_step(
+                    "systemctl disable --now libvirtd.service libvirtd.socket",
+                    "or the modular ones",
+                    node=node.node,
+                ),
+            ),
+        )
+
+
+@for_each_node("node")
+def _check_configuration_refused(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+    is_used = {"drbd": bool(facts.resources(DRBD_AGENTS)), "sbd_header": facts.uses_sbd}
+    for field, (configuration, test) in CONFIGURATIONS.items():
+        refusal = node.refusal(field) if is_used.get(field, True) else ""
+        if refusal:
+            disk = (node.sbd or {}).get("SBD_DEVICE", "").partition(";")[0]
             yield Problem(
                 subject=node.node,
-                message="two libvirt daemons manage the same guests, and each daemon knows only some of the guests",
-                chain=f"{format_list(enabled)} are enabled",
-                by_hand=(
-                    advise_step(
-                        "systemctl disable --now libvirtd.service libvirtd.socket",
-                        "or the modular ones",
-                        node=node.node,
-                    ),
-                ),
+                message=f"{configuration} is refused by the program that reads it, so the settings are not checked",
+                chain=refusal,
+                by_hand=(f"{test.format(disk=disk)}   # on {node.node}, until no error is left",),
             )
 
 
-def _check_configuration_refused(facts: Facts) -> Iterator[RuleResult]:
-    is_used = {"drbd": bool(facts.resources(DRBD_AGENTS)), "sbd_header": facts.uses_sbd}
-    for node, unknown in nodes_with(facts, "node"):
-        if unknown:
-            yield unknown
-        if node:
-            for field, (configuration, test) in CONFIGURATIONS.items():
-                refusal = node.refusal(field) if node and is_used.get(field, True) else ""
-                if node and refusal:
-                    disk = (node.sbd or {}).get("SBD_DEVICE", "").partition(";")[0]
-                    yield Problem(
-                        subject=node.node,
-                        message=f"{configuration} is refused by the program that reads it, so the settings "
-                        "are not checked",
-                        chain=refusal,
-                        by_hand=(f"{test.format(disk=disk)}   # on {node.node}, until no error is left",),
-                    )
+@for_each_node("alert_mistakes")
+def _check_alert_conf(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+    for mistake in node.alert_mistakes:
+        yield Problem(
+            subject=node.node,
+            message="a line of alert.conf is ignored, so the recipient on that line gets no alerts",
+            chain=mistake,
+            by_hand=("correct the line on that node, until kvmha alerts reports no mistake",),
+        )
 
 
-def _check_alert_conf(facts: Facts) -> Iterator[RuleResult]:
-    for node, unknown in nodes_with(facts, "alert_mistakes"):
-        if unknown:
-            yield unknown
-        if node:
-            for mistake in node.alert_mistakes:
-                yield Problem(
-                    subject=node.node if node else "",
-                    message="a line of alert.conf is ignored, so the recipient on that line gets no alerts",
-                    chain=mistake,
-                    by_hand=("correct the line on that node, until kvmha alerts reports no mistake",),
-                )
-
-
-RULES = (
+RULES = in_area(
+    "hosts",
     Rule(
         id="alert-conf",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_alert_conf,
         looks_at="The lines of /etc/kvmha/alert.conf on each node.",
@@ -211,7 +196,6 @@ RULES = (
     Rule(
         id="configuration-refused",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_configuration_refused,
         looks_at="What corosync, drbdadm and sbd say about their own configuration on each node.",
@@ -220,7 +204,6 @@ RULES = (
     Rule(
         id="clock",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_clock,
         looks_at="That the clock of each node is synchronised.",
@@ -229,7 +212,6 @@ RULES = (
     Rule(
         id="power-key",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_power_key,
         looks_at="What logind and acpid do when the power button is pressed.",
@@ -238,7 +220,6 @@ RULES = (
     Rule(
         id="libvirt-guests",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_libvirt_guests,
         looks_at="libvirt-guests.service.",
@@ -247,7 +228,6 @@ RULES = (
     Rule(
         id="shutdown-order",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_shutdown_order,
         looks_at="That pacemaker.service starts after libvirt's daemons.",
@@ -256,7 +236,6 @@ RULES = (
     Rule(
         id="cluster-not-enabled",
         severity=NOTE,
-        area=AREA,
         needs=(NODES,),
         find=_check_cluster_not_enabled,
         looks_at="That corosync and Pacemaker start at boot.",
@@ -265,7 +244,6 @@ RULES = (
     Rule(
         id="cold-start",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_cold_start,
         looks_at="That corosync and Pacemaker start at boot on enough nodes for a quorum.",
@@ -274,7 +252,6 @@ RULES = (
     Rule(
         id="two-libvirts",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_two_libvirts,
         looks_at="That libvirtd and the modular daemons are not both enabled.",

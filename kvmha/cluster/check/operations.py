@@ -3,21 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.guests import find_unknown_sizes
 from kvmha.cluster.check.remedies import APPLY, set_operation, set_timeout
-from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule
+from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule, RuleResult, in_area, required_cib
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy import timing
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Operation, is_true, parse_interval_ms, parse_timeout_ms
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "guests"
 
 QUICK_SHUTDOWN_S = 10.0
 """What a guest may need to shut down whose time is only the default."""
@@ -162,10 +156,9 @@ def _check_monitor_slow(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_monitor_timeout(facts: Facts) -> Iterator[RuleResult]:
-    defaults = facts.cib.operation_defaults if facts.cib is not None else {}
     for guest in facts.guests:
         for op in guest.resource.operations:
-            limit = parse_timeout_ms(op.timeout or defaults.get("timeout", ""))
+            limit = parse_timeout_ms(op.timeout or required_cib(facts).operation_defaults.get("timeout", ""))
             if op.name == "monitor" and limit and limit < 10_000:
                 yield Problem(
                     subject=guest.id,
@@ -177,8 +170,7 @@ def _check_monitor_timeout(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _read_on_fail(facts: Facts, own: str) -> str:
-    defaults = facts.cib.operation_defaults if facts.cib is not None else {}
-    return own or defaults.get("on-fail", "").lower()
+    return own or required_cib(facts).operation_defaults.get("on-fail", "").lower()
 
 
 def _check_stop_on_fail(facts: Facts) -> Iterator[RuleResult]:
@@ -211,11 +203,11 @@ def _check_on_fail_idle(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-RULES = (
+RULES = in_area(
+    "guests",
     Rule(
         id="timeout-unset",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_timeout_unset,
         looks_at="That start, stop and the two halves of a migration have timeouts.",
@@ -224,7 +216,6 @@ RULES = (
     Rule(
         id="stop-timeout",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_stop_timeout,
         looks_at="The timeout of stop against the guest's shutdown, its size, and the agent's reserve.",
@@ -233,7 +224,6 @@ RULES = (
     Rule(
         id="start-timeout",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_start_timeout,
         looks_at="The timeout of start against the time that libvirt may take and the size of the guest.",
@@ -242,7 +232,6 @@ RULES = (
     Rule(
         id="lock-timeout",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_lock_timeout,
         looks_at="The timeout of start against the time for which a server keeps the locks of a lost node.",
@@ -251,7 +240,6 @@ RULES = (
     Rule(
         id="monitor-missing",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_monitor_missing,
         looks_at="The monitor of each guest.",
@@ -260,7 +248,6 @@ RULES = (
     Rule(
         id="monitor-slow",
         severity=NOTE,
-        area=AREA,
         needs=(CIB,),
         find=_check_monitor_slow,
         looks_at="The interval of the monitor against a minute.",
@@ -269,7 +256,6 @@ RULES = (
     Rule(
         id="monitor-timeout",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_monitor_timeout,
         looks_at="The timeout of the monitor against ten seconds.",
@@ -278,7 +264,6 @@ RULES = (
     Rule(
         id="stop-on-fail",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_stop_on_fail,
         looks_at="on-fail of stop.",
@@ -287,7 +272,6 @@ RULES = (
     Rule(
         id="on-fail-idle",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_on_fail_idle,
         looks_at="on-fail=block, and a monitor that is ignored.",

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, Unknown
+from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, RuleResult, Unknown, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import ADDRESS_AGENTS
 from kvmha.cluster.facts.servers import list_configured_servers
@@ -20,11 +19,6 @@ from kvmha.policy.hosts.node_facts import (
     Server,
 )
 from kvmha.policy.networks.network_links import normalize_address
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "cold start"
 
 EFFECTS = {
     QUORUM_DEVICE: "its vote is missing when its node is lost, and in a cold start",
@@ -100,11 +94,11 @@ def _list_owners(facts: Facts) -> dict[str, str]:
     return owners
 
 
-RULES = (
+RULES = in_area(
+    "cold start",
     Rule(
         id="own-server",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_configured,
         looks_at="The hosts of the quorum device, the fence devices, the UPS and the time servers, against guests' "
@@ -114,7 +108,6 @@ RULES = (
     Rule(
         id="own-server-of-node",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_nodes,
         looks_at="The same check for each node's servers of guests' storage, its time servers, and its name "

@@ -3,15 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.rule import CIB, WARNING, Problem, Rule, Unknown
+from kvmha.cluster.check.rule import CIB, WARNING, Problem, Rule, RuleResult, Unknown
 from kvmha.cluster.facts import Facts
 from kvmha.policy.maintenance.shutdown import NODES_S, NOTICE_S, format_waves, predict_seconds, stop_waves
 from kvmha.tools.pacemaker.cib import guest_order, target_role
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
 
 
 def _check_battery_warning(facts: Facts) -> Iterator[RuleResult]:

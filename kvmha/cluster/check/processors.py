@@ -4,10 +4,19 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.guests import AREA
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, find_unknown_nodes
+from kvmha.cluster.check.rule import (
+    CIB,
+    ERROR,
+    NODES,
+    NOTE,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    find_unknown_nodes,
+    in_area,
+)
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.policy.hosts.cluster_processor import (
@@ -21,9 +30,6 @@ from kvmha.policy.hosts.cluster_processor import (
 from kvmha.policy.hosts.node_facts import GuestDefinition
 from kvmha.policy.hosts.processors import CUSTOM, EMULATED, HOST_MODEL, KVM, Cpu, NodeProcessor
 from kvmha.remedy import advise
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
 
 
 def _list_processors(facts: Facts, kind: str) -> dict[str, NodeProcessor]:
@@ -135,11 +141,11 @@ def _is_other(running: Cpu, defined: Cpu) -> bool:
     return not is_kept or not set(defined.disabled) <= set(running.disabled)
 
 
-RULES = (
+RULES = in_area(
+    "guests",
     Rule(
         id="cpu-missing",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_starts,
         looks_at="The model and the features that each guest names, against the processor of each of its nodes.",
@@ -148,7 +154,6 @@ RULES = (
     Rule(
         id="cpu-lacking",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=functools.partial(_check_guests, are_named=True),
         looks_at="A model or feature that a guest names, and that only some of its nodes have.",
@@ -157,7 +162,6 @@ RULES = (
     Rule(
         id="cpu-of-host",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=functools.partial(_check_guests, are_named=False),
         looks_at="Guests with host-model or host-passthrough, on nodes with unequal processors.",
@@ -166,7 +170,6 @@ RULES = (
     Rule(
         id="cpu-unequal",
         severity=NOTE,
-        area=AREA,
         needs=(NODES,),
         find=_check_nodes,
         looks_at="The features that the libvirt of each node can give a guest.",

@@ -3,21 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import APPLY, set_meta, set_property
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.cluster.check.rule import (
+    CIB,
+    ERROR,
+    NODES,
+    NOTE,
+    RING,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    Unknown,
+    find_unknown_nodes,
+    in_area,
+    known_nodes,
+    required_cib,
+)
 from kvmha.cluster.facts import Facts
 from kvmha.policy import timing
 from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.values.formats import format_exact_seconds
 from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true, parse_interval_ms
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "properties"
 
 # Pacemaker's defaults of shutdown-escalation and dc-deadtime.
 DEFAULT_ESCALATION_S = 1200.0
@@ -139,12 +148,11 @@ def _check_failure_timeout(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_stickiness(facts: Facts) -> Iterator[RuleResult]:
-    locations = facts.cib.locations if facts.cib is not None else ()
     for guest in facts.guests:
         own = parse_score(guest.resource.meta.get("resource-stickiness", "0")) or 0
         preferences = [
             (parse_score(location.score) or 0, location.node)
-            for location in locations
+            for location in required_cib(facts).locations
             if location.resource == guest.id and location.node
         ]
         best, node = max(preferences, default=(0, ""))
@@ -163,30 +171,25 @@ def _check_stickiness(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_node_standby(facts: Facts) -> Iterator[RuleResult]:
-    if facts.cib is not None:
-        for node in facts.cib.nodes:
-            for name in ("standby", "maintenance"):
-                if is_true(node.attributes.get(name, "false")):
-                    yield Problem(
-                        subject=node.name,
-                        message="takes no guests when another node fails",
-                        chain=f"{name}={node.attributes[name]}",
-                        by_hand=(
-                            advise_step(f"pcs node un{name} {node.name}", condition="when the work there is done"),
-                        ),
-                    )
+    for node in required_cib(facts).nodes:
+        for name in ("standby", "maintenance"):
+            if is_true(node.attributes.get(name, "false")):
+                yield Problem(
+                    subject=node.name,
+                    message="takes no guests when another node fails",
+                    chain=f"{name}={node.attributes[name]}",
+                    by_hand=(advise_step(f"pcs node un{name} {node.name}", condition="when the work there is done"),),
+                )
 
 
 def _check_cib_unread(facts: Facts) -> Iterator[RuleResult]:
-    if facts.cib is None:
-        return
-    for part in facts.cib.unknown:
+    cib = required_cib(facts)
+    for part in cib.unknown:
         yield Unknown(subject=part.place, message="unknown element of the CIB")
-    cib = facts.cib
     for block in (*cib.property_sets, *cib.resource_default_sets, *cib.operation_default_sets):
         if block.rule is not None:
             yield Unknown(subject=block.id, message="values with a rule are not checked")
-    for resource in facts.cib.walk():
+    for resource in cib.walk():
         if resource.conditional:
             yield Unknown(subject=resource.id, message="values with a rule are not checked")
 
@@ -271,11 +274,10 @@ def _check_shutdown_escalation(facts: Facts) -> Iterator[RuleResult]:
 
 def _check_pacemaker_stop_limit(facts: Facts) -> Iterator[RuleResult]:
     needed, chain = _shutdown_time(facts)
-    for node, unknown in nodes_with(facts, "units"):
-        if unknown:
-            yield unknown
-        unit = node.unit("pacemaker.service") if node else None
-        if node and unit and unit.stop_timeout_s is not None and unit.stop_timeout_s < needed:
+    yield from find_unknown_nodes(facts, "units")
+    for node in known_nodes(facts, "units"):
+        unit = node.unit("pacemaker.service")
+        if unit and unit.stop_timeout_s is not None and unit.stop_timeout_s < needed:
             yield Problem(
                 subject=node.node,
                 message="at a reboot systemd kills Pacemaker while guests still migrate or shut down",
@@ -313,11 +315,11 @@ def _round_up_to_minutes(number: float) -> int:
     return int(-(-number // 60)) + 1
 
 
-RULES = (
+RULES = in_area(
+    "properties",
     Rule(
         id="maintenance-mode",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_maintenance_mode,
         looks_at="maintenance-mode.",
@@ -326,7 +328,6 @@ RULES = (
     Rule(
         id="stop-all",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_stop_all,
         looks_at="stop-all-resources.",
@@ -335,7 +336,6 @@ RULES = (
     Rule(
         id="no-probes",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_no_probes,
         looks_at="enable-startup-probes.",
@@ -344,7 +344,6 @@ RULES = (
     Rule(
         id="migration-limit",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_migration_limit,
         looks_at="migration-limit.",
@@ -353,7 +352,6 @@ RULES = (
     Rule(
         id="start-fatal",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_start_fatal,
         looks_at="start-failure-is-fatal.",
@@ -362,7 +360,6 @@ RULES = (
     Rule(
         id="threshold-missing",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_threshold_missing,
         looks_at="migration-threshold of each guest, where failed starts are retried.",
@@ -371,7 +368,6 @@ RULES = (
     Rule(
         id="failure-timeout",
         severity=NOTE,
-        area=AREA,
         needs=(CIB,),
         find=_check_failure_timeout,
         looks_at="failure-timeout of each guest with a migration-threshold.",
@@ -380,7 +376,6 @@ RULES = (
     Rule(
         id="stickiness",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_stickiness,
         looks_at="resource-stickiness of each guest against its preferences for nodes.",
@@ -389,7 +384,6 @@ RULES = (
     Rule(
         id="load-threshold",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_load_threshold,
         looks_at="load-threshold.",
@@ -398,7 +392,6 @@ RULES = (
     Rule(
         id="transition-delay",
         severity=NOTE,
-        area=AREA,
         needs=(CIB,),
         find=_check_transition_delay,
         looks_at="transition-delay.",
@@ -407,7 +400,6 @@ RULES = (
     Rule(
         id="dc-deadtime",
         severity=ERROR,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_dc_deadtime,
         looks_at="dc-deadtime against token and consensus.",
@@ -416,7 +408,6 @@ RULES = (
     Rule(
         id="shutdown-lock",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_shutdown_lock,
         looks_at="shutdown-lock.",
@@ -425,7 +416,6 @@ RULES = (
     Rule(
         id="node-standby",
         severity=NOTE,
-        area=AREA,
         needs=(CIB,),
         find=_check_node_standby,
         looks_at="standby and maintenance of the nodes.",
@@ -434,7 +424,6 @@ RULES = (
     Rule(
         id="cib-unread",
         severity=NOTE,
-        area=AREA,
         needs=(CIB,),
         find=_check_cib_unread,
         looks_at="Parts of the CIB that this check does not understand; reports only where there are any.",
@@ -443,7 +432,6 @@ RULES = (
     Rule(
         id="recheck-off",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_recheck_off,
         looks_at="cluster-recheck-interval.",
@@ -452,7 +440,6 @@ RULES = (
     Rule(
         id="shutdown-escalation",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_shutdown_escalation,
         looks_at="shutdown-escalation against the time that a node needs to move or stop all guests.",
@@ -461,7 +448,6 @@ RULES = (
     Rule(
         id="pacemaker-stop-limit",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_pacemaker_stop_limit,
         looks_at="TimeoutStopSec of pacemaker.service against the time that a node needs to move or stop all guests.",

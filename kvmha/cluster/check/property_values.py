@@ -4,19 +4,13 @@ from __future__ import annotations
 
 import difflib
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import set_property
-from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule
+from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, RuleResult, in_area, required_cib
 from kvmha.cluster.check.time_values import PROPERTIES as TIMES
 from kvmha.cluster.facts import Facts
 from kvmha.policy.values.formats import format_list
 from kvmha.tools.pacemaker.cib import is_true
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "properties"
 
 # As the metadata of the daemons of Pacemaker 2.1.5 and 3.0.0 have them.
 BOOLEANS = (
@@ -97,34 +91,31 @@ def _has_underscores(name: str) -> bool:
 
 
 def _check_values(facts: Facts) -> Iterator[RuleResult]:
-    if facts.cib is not None:
-        for name, value in facts.cib.properties.items():
-            expected = _expected(name, value) if value != "#default" else ""
-            if _has_underscores(name):
-                yield Problem(
-                    subject=name,
-                    message="written with underscores: Pacemaker ignores such a name, or refuses the "
-                    "whole configuration",
-                    chain=f"{name}={value}",
-                    yaml=f"properties: {name.replace('_', '-')} in its place",
-                    commands=(set_property(facts, name, "", force=True),),
-                )
-            elif expected:
-                yield Problem(
-                    subject=name,
-                    message=f"not a valid value: {value}; Pacemaker uses its default",
-                    chain=f"{name}={value}; expected {expected}",
-                    yaml=f"properties: {name}: {expected}",
-                    commands=(set_property(facts, name, ""),),
-                )
+    for name, value in required_cib(facts).properties.items():
+        expected = _expected(name, value) if value != "#default" else ""
+        if _has_underscores(name):
+            yield Problem(
+                subject=name,
+                message="written with underscores: Pacemaker ignores such a name, or refuses the whole configuration",
+                chain=f"{name}={value}",
+                yaml=f"properties: {name.replace('_', '-')} in its place",
+                commands=(set_property(facts, name, "", force=True),),
+            )
+        elif expected:
+            yield Problem(
+                subject=name,
+                message=f"not a valid value: {value}; Pacemaker uses its default",
+                chain=f"{name}={value}; expected {expected}",
+                yaml=f"properties: {name}: {expected}",
+                commands=(set_property(facts, name, ""),),
+            )
 
 
 def _check_names(facts: Facts) -> Iterator[RuleResult]:
-    if facts.cib is None:
-        return
+    cib = required_cib(facts)
     for field, names, known, command in (
-        ("properties", facts.cib.properties, PROPERTIES, "pcs property set --force"),
-        ("resource_defaults", facts.cib.resource_defaults, META_ATTRIBUTES, "pcs resource defaults update"),
+        ("properties", cib.properties, PROPERTIES, "pcs property set --force"),
+        ("resource_defaults", cib.resource_defaults, META_ATTRIBUTES, "pcs resource defaults update"),
     ):
         for name in (name for name in names if name not in known and not _has_underscores(name)):
             for meant in difflib.get_close_matches(name.lower().replace("_", "-"), known, n=1, cutoff=LIKENESS):
@@ -137,11 +128,11 @@ def _check_names(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-RULES = (
+RULES = in_area(
+    "properties",
     Rule(
         id="property-invalid",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_values,
         looks_at="The values of properties that are booleans, numbers, or one of several words; names with _.",
@@ -150,7 +141,6 @@ RULES = (
     Rule(
         id="name-misspelt",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_names,
         looks_at="Names of properties and resource defaults that are nearly those of Pacemaker.",

@@ -3,20 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import ONLY_NEW, set_property
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, nodes_with, required_ring
+from kvmha.cluster.check.rule import (
+    CIB,
+    ERROR,
+    NODES,
+    NOTE,
+    RING,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    find_unknown_nodes,
+    in_area,
+    known_nodes,
+    required_ring,
+)
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.ring import Quorum
 from kvmha.policy.quorum.votes import keeps_tie_breaker
 from kvmha.policy.values.formats import format_count
 from kvmha.remedy import advise, advise_step
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "quorum"
 
 
 def _quorum(facts: Facts) -> Quorum:
@@ -143,10 +151,9 @@ def _check_expected_votes(facts: Facts) -> Iterator[RuleResult]:
 
 def _check_votes_differ(facts: Facts) -> Iterator[RuleResult]:
     wanted = required_ring(facts).expected_votes
-    for node, unknown in nodes_with(facts, "expected_votes"):
-        if unknown:
-            yield unknown
-        elif node and node.expected_votes != wanted:
+    yield from find_unknown_nodes(facts, "expected_votes")
+    for node in known_nodes(facts, "expected_votes"):
+        if node.expected_votes != wanted:
             yield Problem(
                 subject=node.node,
                 message="corosync's expected votes differ from corosync.conf, until corosync is restarted",
@@ -282,11 +289,11 @@ def _check_no_quorum_stop(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-RULES = (
+RULES = in_area(
+    "quorum",
     Rule(
         id="quorum-provider",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_quorum_provider,
         looks_at="quorum.provider.",
@@ -295,7 +302,6 @@ RULES = (
     Rule(
         id="two-node-missing",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_two_node_missing,
         looks_at="two_node, with two nodes and no quorum device.",
@@ -304,7 +310,6 @@ RULES = (
     Rule(
         id="two-node-on-more",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_two_node_on_more,
         looks_at="two_node, with any other number of nodes.",
@@ -313,7 +318,6 @@ RULES = (
     Rule(
         id="wait-for-all-off",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_wait_for_all_off,
         looks_at="wait_for_all, with two_node.",
@@ -322,7 +326,6 @@ RULES = (
     Rule(
         id="two-node-and-device",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_two_node_and_device,
         looks_at="two_node together with a quorum device.",
@@ -331,7 +334,6 @@ RULES = (
     Rule(
         id="device-options",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_device_options,
         looks_at="last_man_standing, auto_tie_breaker and allow_downscale together with a quorum device.",
@@ -340,7 +342,6 @@ RULES = (
     Rule(
         id="last-man-standing",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_last_man_standing,
         looks_at="last_man_standing without wait_for_all.",
@@ -349,7 +350,6 @@ RULES = (
     Rule(
         id="expected-votes",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_expected_votes,
         looks_at="expected_votes against the votes of the nodes and of the device.",
@@ -358,7 +358,6 @@ RULES = (
     Rule(
         id="votes-differ",
         severity=WARNING,
-        area=AREA,
         needs=(RING, NODES),
         find=_check_votes_differ,
         looks_at="The votes that corosync expects now, against those in corosync.conf.",
@@ -367,7 +366,6 @@ RULES = (
     Rule(
         id="device-sync-timeout",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_device_sync_timeout,
         looks_at="sync_timeout of the quorum device against the time until qnetd drops a silent node.",
@@ -376,7 +374,6 @@ RULES = (
     Rule(
         id="device-slow",
         severity=WARNING,
-        area=AREA,
         needs=(RING,),
         find=_check_device_slow,
         looks_at="The time until qnetd drops a silent node against token and consensus.",
@@ -385,7 +382,6 @@ RULES = (
     Rule(
         id="device-poll",
         severity=WARNING,
-        area=AREA,
         needs=(RING,),
         find=_check_device_poll,
         looks_at="timeout of the quorum device against one second.",
@@ -394,7 +390,6 @@ RULES = (
     Rule(
         id="device-inside",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_device_inside,
         looks_at="That the quorum device is on none of the nodes.",
@@ -403,7 +398,6 @@ RULES = (
     Rule(
         id="device-tls",
         severity=WARNING,
-        area=AREA,
         needs=(RING,),
         find=_check_device_tls,
         looks_at="tls of the quorum device.",
@@ -412,7 +406,6 @@ RULES = (
     Rule(
         id="device-votes",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_device_votes,
         looks_at="The votes of the quorum device against its algorithm.",
@@ -421,7 +414,6 @@ RULES = (
     Rule(
         id="device-algorithm",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_device_algorithm,
         looks_at="The algorithm of the quorum device.",
@@ -430,7 +422,6 @@ RULES = (
     Rule(
         id="no-quorum-ignore",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_no_quorum_ignore,
         looks_at="no-quorum-policy=ignore.",
@@ -439,7 +430,6 @@ RULES = (
     Rule(
         id="no-quorum-stop",
         severity=NOTE,
-        area=AREA,
         needs=(CIB,),
         find=_check_no_quorum_stop,
         looks_at="no-quorum-policy=stop, with three nodes.",

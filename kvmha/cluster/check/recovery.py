@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.rule import CIB, RING, WARNING, Problem, Rule
+from kvmha.cluster.check.rule import CIB, RING, WARNING, Problem, Rule, RuleResult, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.policy import timing
@@ -13,11 +12,6 @@ from kvmha.policy.cluster.cluster_snapshot import NodeFenceDevice
 from kvmha.policy.fencing import fencing_levels
 from kvmha.policy.fencing.power_agents import SBD_AGENTS
 from kvmha.policy.timing import TimeRange
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "recovery"
 
 
 def predict_recovery(facts: Facts, node: str, *, with_later_levels: bool = True) -> timing.Recovery | None:
@@ -90,7 +84,7 @@ def _check_recovery_limit(facts: Facts) -> Iterator[RuleResult]:
         if recovery:
             for guest in recovery.guests:
                 end = guest.back
-                if recovery is None or guest.limit_s is None or end.least_s <= guest.limit_s:
+                if guest.limit_s is None or end.least_s <= guest.limit_s:
                     continue
                 verb = "answers" if guest.answers else "is started"
                 yield Problem(
@@ -104,11 +98,11 @@ def _check_recovery_limit(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-RULES = (
+RULES = in_area(
+    "recovery",
     Rule(
         id="recovery-limit",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_recovery_limit,
         looks_at="The predicted time until a guest is back against its recovery_limit.",

@@ -8,7 +8,7 @@ Unknown.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, Union
+from typing import Final, TypeVar, Union
 
 from kvmha.cluster.facts.records import DESCRIPTION, Facts
 from kvmha.cluster.facts.ring import Ring
@@ -17,8 +17,11 @@ from kvmha.policy.recovery.failover import Severity
 from kvmha.policy.timing import Recovery
 from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.remedy import Remedy, advise, remedies_of
+from kvmha.tools.pacemaker.cib import Cib
 
 RuleResult = Union["Problem", "Unknown"]
+Find = Callable[[Facts], Iterable[RuleResult]]
+Subject = TypeVar("Subject")
 
 ERROR: Final = "error"
 WARNING: Final = "warning"
@@ -59,10 +62,11 @@ class Rule(Record):
 
     id: str
     severity: Severity
-    area: str
+    area: str = ""
+    """The heading that it stands under; ``in_area`` sets it for a whole table."""
     looks_at: str
     why: str
-    find: Callable[[Facts], Iterable[RuleResult]]
+    find: Find
     needs: tuple[str, ...] = ()
     """Which of RING, CIB and NODES it cannot do without."""
     reads: tuple[str, ...] = ()
@@ -120,6 +124,11 @@ class Report(Record):
     def errors(self) -> tuple[Finding, ...]:
         """The findings with which the configuration must not be used."""
         return tuple(finding for finding in self.findings if finding.severity == ERROR)
+
+
+def in_area(area: str, *rules: Rule) -> tuple[Rule, ...]:
+    """Return a table of rules that all have this area."""
+    return tuple(rule.replace(area=area) for rule in rules)
 
 
 def run_rules(facts: Facts, rules: tuple[Rule, ...]) -> tuple[list[Finding], list[Unchecked], list[str], int]:
@@ -181,22 +190,54 @@ def _finding(rule: Rule, problems: list[Problem]) -> Finding:
     )
 
 
-def nodes_with(facts: Facts, field: str) -> Iterator[tuple[NodeFacts | None, Unknown | None]]:
+def for_each(
+    list_subjects: Callable[[Facts], Iterable[Subject | Unknown]],
+) -> Callable[[Callable[[Facts, Subject], Iterable[RuleResult]]], Find]:
+    """Return a decorator that runs the check of one subject on each of them, and reports those that are Unknown."""
+
+    def decorate(check: Callable[[Facts, Subject], Iterable[RuleResult]]) -> Find:
+        def find(facts: Facts) -> Iterator[RuleResult]:
+            for subject in list_subjects(facts):
+                yield from [subject] if isinstance(subject, Unknown) else check(facts, subject)
+
+        return find
+
+    return decorate
+
+
+def for_each_node(field: str) -> Callable[[Callable[[Facts, NodeFacts], Iterable[RuleResult]]], Find]:
+    """Return that decorator for the check of a node that has to report this field."""
+    return for_each(lambda facts: list_nodes(facts, field))
+
+
+def list_nodes(facts: Facts, field: str) -> Iterator[NodeFacts | Unknown]:
     """Yield each node that reports this field, or the Unknown for one that does not."""
     for name in facts.node_names:
         node = facts.facts_of_node(name)
         if node is None:
-            yield None, Unknown(subject=name, message="not asked (run this check there, or give --facts or --via)")
+            yield Unknown(subject=name, message="not asked (run this check there, or give --facts or --via)")
         elif getattr(node, field) is None or (field in node.why_unknown and getattr(node, field) in ((), {}, name)):
             # A field that is never None has its default where the node has not told it.
-            yield None, Unknown(subject=name, message=node.why_unknown.get(field, f"{field} not known"))
+            yield Unknown(subject=name, message=node.why_unknown.get(field, f"{field} not known"))
         else:
-            yield node, None
+            yield node
 
 
-def find_unknown_nodes(facts: Facts, field: str) -> Iterator[Unknown]:
-    """Yield the Unknown for each node that does not report this field."""
-    return (unknown for _, unknown in nodes_with(facts, field) if unknown)
+def known_nodes(facts: Facts, field: str) -> list[NodeFacts]:
+    """Return the nodes that report this field."""
+    return [node for node in list_nodes(facts, field) if not isinstance(node, Unknown)]
+
+
+def find_unknown_nodes(facts: Facts, field: str) -> list[Unknown]:
+    """Return the Unknown for each node that does not report this field."""
+    return [node for node in list_nodes(facts, field) if isinstance(node, Unknown)]
+
+
+def required_cib(facts: Facts) -> Cib:
+    """Return the CIB, for a rule that needs it."""
+    if facts.cib is None:
+        raise LookupError("a rule that looks at the CIB must say so in its needs")
+    return facts.cib
 
 
 def required_ring(facts: Facts) -> Ring:

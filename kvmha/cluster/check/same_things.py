@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.guests import AREA
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, Problem, Rule, nodes_with
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, Problem, Rule, RuleResult, find_unknown_nodes, in_area
 from kvmha.cluster.facts import Facts, written_disks
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy.disks import disk_places
@@ -14,12 +12,9 @@ from kvmha.policy.networks import cut_networks
 from kvmha.policy.values.formats import format_list
 from kvmha.remedy import advise, advise_step
 
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
 
 def _check_local_disk(facts: Facts) -> Iterator[RuleResult]:
-    yield from (unknown for _, unknown in nodes_with(facts, "definitions") if unknown)
+    yield from find_unknown_nodes(facts, "definitions")
     for guest in facts.guests:
         allowed = facts.allowed_nodes(guest.id)
         places = written_disks.find_places(facts, guest.resource)
@@ -74,7 +69,7 @@ def _check_network_cut(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_secret_differs(facts: Facts) -> Iterator[RuleResult]:
-    yield from (unknown for _, unknown in nodes_with(facts, "definitions") if unknown)
+    yield from find_unknown_nodes(facts, "definitions")
     for guest in facts.guests:
         seen = facts.definitions_of(guest.resource)
         nodes: dict[str, dict[str, list[str]]] = {}
@@ -98,11 +93,11 @@ def _check_secret_differs(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-RULES = (
+RULES = in_area(
+    "guests",
     Rule(
         id="local-disk",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_local_disk,
         looks_at="What each written disk lies on, on each node that may run its guest: shared storage, a file system "
@@ -112,7 +107,6 @@ RULES = (
     Rule(
         id="network-cut",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_network_cut,
         looks_at="The guests' ports and their bridges' uplinks, as each node reports them.",
@@ -121,7 +115,6 @@ RULES = (
     Rule(
         id="secret-differs",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_secret_differs,
         looks_at="The values of libvirt's secrets that guests name, by digests that are keyed with corosync's key.",

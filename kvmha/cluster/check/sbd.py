@@ -2,11 +2,28 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import SETUP, set_property
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, nodes_with
+from kvmha.cluster.check.rule import (
+    CIB,
+    ERROR,
+    NODES,
+    NOTE,
+    RING,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    Unknown,
+    find_unknown_nodes,
+    for_each,
+    in_area,
+    known_nodes,
+    required_cib,
+    required_ring,
+)
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_times import fence_timeout
 from kvmha.cluster.facts.from_files import sbd_facts
@@ -19,11 +36,6 @@ from kvmha.remedy import advise, advise_step
 from kvmha.tools.fencing.sbd import node_name
 from kvmha.tools.pacemaker.cib.properties import version_of
 
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "sbd"
-
 STONITH_FACTOR = 1.2
 """sbd(8): stonith-timeout is msgwait and a fifth more."""
 
@@ -31,12 +43,12 @@ SOFTDOG = ("softdog", "Software Watchdog")
 SETTINGS_FILES = "/etc/default/sbd or /etc/sysconfig/sbd"
 
 
-def _used_sbd(facts: Facts) -> Iterator[tuple[Sbd | None, Unknown | None]]:
+def _used_sbd(facts: Facts) -> Iterator[Sbd | Unknown]:
     """Yield sbd's settings if it is used, or the Unknown if they are not known; nothing if it is not used."""
     if facts.sbd is not None:
-        yield facts.sbd, None
+        yield facts.sbd
     elif facts.uses_sbd:
-        yield None, Unknown(subject="sbd", message=f"settings are only on the nodes, in {SETTINGS_FILES}")
+        yield Unknown(subject="sbd", message=f"settings are only on the nodes, in {SETTINGS_FILES}")
 
 
 def _longest_delay(facts: Facts) -> float:
@@ -44,66 +56,60 @@ def _longest_delay(facts: Facts) -> float:
     return max((device.delay_max_s for device in devices), default=0.0)
 
 
-def _check_sbd_msgwait(facts: Facts) -> Iterator[RuleResult]:
-    for sbd, unknown in _used_sbd(facts):
-        if unknown:
-            yield unknown
-        elif sbd and not sbd.is_diskless and sbd.msgwait_s < 2 * sbd.watchdog_s:
-            yield Problem(
-                subject="sbd",
-                message="msgwait too short: a node may count as fenced before its watchdog has reset it",
-                chain=f"msgwait {format_exact_seconds(sbd.msgwait_s)} < 2 x watchdog timeout "
-                f"{format_exact_seconds(sbd.watchdog_s)}",
-                yaml="sbd: leave msgwait out, so that it follows watchdog_timeout",
-                by_hand=(
-                    advise_step(
-                        f"sbd -d DEVICE -1 {sbd.watchdog_s:g} -4 {2 * sbd.watchdog_s:g} create",
-                        condition="cluster stopped",
-                        blanks=["DEVICE"],
-                    ),
+@for_each(_used_sbd)
+def _check_sbd_msgwait(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+    if not sbd.is_diskless and sbd.msgwait_s < 2 * sbd.watchdog_s:
+        yield Problem(
+            subject="sbd",
+            message="msgwait too short: a node may count as fenced before its watchdog has reset it",
+            chain=f"msgwait {format_exact_seconds(sbd.msgwait_s)} < 2 x watchdog timeout "
+            f"{format_exact_seconds(sbd.watchdog_s)}",
+            yaml="sbd: leave msgwait out, so that it follows watchdog_timeout",
+            by_hand=(
+                advise_step(
+                    f"sbd -d DEVICE -1 {sbd.watchdog_s:g} -4 {2 * sbd.watchdog_s:g} create",
+                    condition="cluster stopped",
+                    blanks=["DEVICE"],
                 ),
-            )
+            ),
+        )
 
 
-def _check_sbd_stonith_timeout(facts: Facts) -> Iterator[RuleResult]:
-    for sbd, unknown in _used_sbd(facts):
-        if unknown:
-            yield unknown
-        if sbd is None or sbd.is_diskless:
-            continue
-        limit = facts.seconds("stonith-timeout", timing.STONITH_TIMEOUT_S)
-        delay = _longest_delay(facts)
-        least = STONITH_FACTOR * (sbd.msgwait_s + delay)
-        if limit < least:
-            more = f" + pcmk_delay_max {delay:g}" if delay else ""
-            yield Problem(
-                subject="stonith-timeout",
-                message="too short: fencing times out before the node has read the message on the disk",
-                chain=f"{STONITH_FACTOR:g} x (msgwait {sbd.msgwait_s:g}{more}) = {least:g} s > {limit:g} s",
-                yaml=f"properties: {{stonith-timeout: {_round_up(least)}s}}",
-                commands=(set_property(facts, "stonith-timeout", f"{_round_up(least)}s"),),
-            )
+@for_each(_used_sbd)
+def _check_sbd_stonith_timeout(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+    if sbd.is_diskless:
+        return
+    limit = facts.seconds("stonith-timeout", timing.STONITH_TIMEOUT_S)
+    delay = _longest_delay(facts)
+    least = STONITH_FACTOR * (sbd.msgwait_s + delay)
+    if limit < least:
+        more = f" + pcmk_delay_max {delay:g}" if delay else ""
+        yield Problem(
+            subject="stonith-timeout",
+            message="too short: fencing times out before the node has read the message on the disk",
+            chain=f"{STONITH_FACTOR:g} x (msgwait {sbd.msgwait_s:g}{more}) = {least:g} s > {limit:g} s",
+            yaml=f"properties: {{stonith-timeout: {math.ceil(least)}s}}",
+            commands=(set_property(facts, "stonith-timeout", f"{math.ceil(least)}s"),),
+        )
 
 
-def _check_sbd_watchdog_wait(facts: Facts) -> Iterator[RuleResult]:
+@for_each(_used_sbd)
+def _check_sbd_watchdog_wait(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
     wait = facts.watchdog_wait_s
-    for sbd, unknown in _used_sbd(facts):
-        if unknown:
-            yield unknown
-        elif sbd and sbd.is_diskless and 0 < wait < 2 * sbd.watchdog_s:
-            yield Problem(
-                subject="stonith-watchdog-timeout",
-                message="too short: a node may count as fenced before its watchdog has reset it, and its guests start "
-                "twice",
-                chain=f"stonith-watchdog-timeout {wait:g} s < 2 x SBD_WATCHDOG_TIMEOUT {sbd.watchdog_s:g} s",
-                yaml="sbd: leave stonith_watchdog_timeout out, so that it follows watchdog_timeout",
-                by_hand=(
-                    advise_step(
-                        set_property(facts, "stonith-watchdog-timeout", f"{_round_up(2 * sbd.watchdog_s)}s"),
-                        condition="once sbd runs on all nodes",
-                    ),
+    if sbd.is_diskless and 0 < wait < 2 * sbd.watchdog_s:
+        yield Problem(
+            subject="stonith-watchdog-timeout",
+            message="too short: a node may count as fenced before its watchdog has reset it, and its guests start "
+            "twice",
+            chain=f"stonith-watchdog-timeout {wait:g} s < 2 x SBD_WATCHDOG_TIMEOUT {sbd.watchdog_s:g} s",
+            yaml="sbd: leave stonith_watchdog_timeout out, so that it follows watchdog_timeout",
+            by_hand=(
+                advise_step(
+                    set_property(facts, "stonith-watchdog-timeout", f"{math.ceil(2 * sbd.watchdog_s)}s"),
+                    condition="once sbd runs on all nodes",
                 ),
-            )
+            ),
+        )
 
 
 def _watchdog_levels(facts: Facts) -> Iterator[tuple[str, dict[str, float]]]:
@@ -128,14 +134,14 @@ def _check_sbd_watchdog_turn(facts: Facts) -> Iterator[RuleResult]:
                 message="the watchdog resets the node, but Pacemaker ignores the reset if the devices of earlier "
                 "levels take too long to fail: the guests stay down",
                 chain=f"{terms} = {least:g} s > {timing.WATCHDOG_TURN_FACTOR:g} x stonith-timeout = {limit:g} s",
-                yaml=f"properties: {{stonith-timeout: {_round_up(least)}s}}, and pcmk_reboot_timeout for each device",
-                commands=(set_property(facts, "stonith-timeout", f"{_round_up(least)}s"),),
+                yaml=f"properties: {{stonith-timeout: {math.ceil(least)}s}}, and pcmk_reboot_timeout for each device",
+                commands=(set_property(facts, "stonith-timeout", f"{math.ceil(least)}s"),),
             )
 
 
 def _check_sbd_watchdog_reserve(facts: Facts) -> Iterator[RuleResult]:
     """Check a live cluster only: a description does not say which Pacemaker its nodes have."""
-    version = version_of(facts.cib.properties) if facts.cib is not None else ()
+    version = version_of(required_cib(facts).properties)
     if not version or version >= timing.WATCHDOG_COUNTED_SINCE:
         return
     wait = facts.watchdog_wait_s
@@ -143,7 +149,7 @@ def _check_sbd_watchdog_reserve(facts: Facts) -> Iterator[RuleResult]:
     for level, limits in _watchdog_levels(facts):
         reserve = share * sum(limits.values())
         if limits and wait > reserve:
-            timeout_s = _round_up(wait / share / len(limits))
+            timeout_s = math.ceil(wait / share / len(limits))
             yield Problem(
                 subject=level,
                 message="if the devices of earlier levels use up their timeouts, fencing times out before the wait for "
@@ -155,24 +161,22 @@ def _check_sbd_watchdog_reserve(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_sbd_watchdog_unset(facts: Facts) -> Iterator[RuleResult]:
-    for sbd, unknown in _used_sbd(facts):
-        if unknown:
-            yield unknown
-        elif sbd and sbd.is_diskless and not facts.watchdog_wait_s:
-            yield Problem(
-                subject="stonith-watchdog-timeout",
-                message="not set: sbd resets a node that lost quorum, but Pacemaker does not count the node as fenced, "
-                "and the guests stay down",
-                chain="no SBD_DEVICE; stonith-watchdog-timeout 0",
-                yaml="sbd: {stonith_watchdog_timeout: twice watchdog_timeout}",
-                by_hand=(
-                    advise_step(
-                        set_property(facts, "stonith-watchdog-timeout", f"{_round_up(2 * sbd.watchdog_s)}s"),
-                        condition="once sbd runs on all nodes",
-                    ),
+@for_each(_used_sbd)
+def _check_sbd_watchdog_unset(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+    if sbd.is_diskless and not facts.watchdog_wait_s:
+        yield Problem(
+            subject="stonith-watchdog-timeout",
+            message="not set: sbd resets a node that lost quorum, but Pacemaker does not count the node as fenced, "
+            "and the guests stay down",
+            chain="no SBD_DEVICE; stonith-watchdog-timeout 0",
+            yaml="sbd: {stonith_watchdog_timeout: twice watchdog_timeout}",
+            by_hand=(
+                advise_step(
+                    set_property(facts, "stonith-watchdog-timeout", f"{math.ceil(2 * sbd.watchdog_s)}s"),
+                    condition="once sbd runs on all nodes",
                 ),
-            )
+            ),
+        )
 
 
 def _check_watchdog_without_sbd(facts: Facts) -> Iterator[RuleResult]:
@@ -189,98 +193,85 @@ def _check_watchdog_without_sbd(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_sbd_diskless_pair(facts: Facts) -> Iterator[RuleResult]:
-    for sbd, unknown in _used_sbd(facts):
-        if unknown:
-            yield unknown
-        elif sbd and sbd.is_diskless and facts.is_pair:
-            yield Problem(
-                subject="sbd",
-                message="without a disk sbd acts only on the loss of quorum, which two nodes with two_node never lose",
-                chain="2 nodes, no quorum device, no SBD_DEVICE",
-                yaml="quorum: {device: ...}, or sbd: {devices: [...]}",
-                by_hand=(advise("pcs quorum device add model net host=HOST algorithm=ffsplit", blanks=["host=HOST"]),),
-            )
+@for_each(_used_sbd)
+def _check_sbd_diskless_pair(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+    if sbd.is_diskless and facts.is_pair:
+        yield Problem(
+            subject="sbd",
+            message="without a disk sbd acts only on the loss of quorum, which two nodes with two_node never lose",
+            chain="2 nodes, no quorum device, no SBD_DEVICE",
+            yaml="quorum: {device: ...}, or sbd: {devices: [...]}",
+            by_hand=(advise("pcs quorum device add model net host=HOST algorithm=ffsplit", blanks=["host=HOST"]),),
+        )
 
 
 def _check_sbd_device_sync(facts: Facts) -> Iterator[RuleResult]:
-    device = facts.ring.quorum.device if facts.ring is not None else None
-    if device is not None:
-        for sbd, unknown in _used_sbd(facts):
-            if unknown:
-                yield unknown
-            elif sbd and device and device.times.sync_timeout / 1000.0 > sbd.watchdog_s:
-                yield Problem(
-                    subject="sbd",
-                    message="the watchdog timeout ends before the quorum device votes: sbd resets healthy nodes",
-                    chain=f"quorum device sync_timeout {device.times.sync_timeout / 1000:g} s > watchdog timeout "
-                    f"{sbd.watchdog_s:g} s",
-                    yaml=f"sbd: {{watchdog_timeout: {int(device.times.sync_timeout / 1000) + 5}}}",
-                    by_hand=(
-                        advise(
-                            f"pcs stonith sbd enable SBD_WATCHDOG_TIMEOUT={int(device.times.sync_timeout / 1000) + 5}"
-                        ),
-                    ),
-                )
-
-
-def _check_sbd_delay_start(facts: Facts) -> Iterator[RuleResult]:
-    if facts.ring is None:
+    device = required_ring(facts).quorum.device
+    if device is None:
         return
-    for sbd, unknown in _used_sbd(facts):
-        if unknown:
-            yield unknown
-        if sbd is None or sbd.is_diskless or sbd.delay_start_s is None:
-            continue
-        lost = facts.ring.totem.lost_ms / 1000.0
-        delay = _longest_delay(facts)
-        least = lost + delay + sbd.msgwait_s
-        if sbd.delay_start_s < least and facts.is_pair:
+    sync_s = device.times.sync_timeout / 1000
+    for sbd in _used_sbd(facts):
+        if isinstance(sbd, Unknown):
+            yield sbd
+        elif sync_s > sbd.watchdog_s:
             yield Problem(
                 subject="sbd",
-                message="a node is back from its reset before its fencing is over, and is fenced again",
-                chain=f"SBD_DELAY_START {sbd.delay_start_s:g} s < token + consensus {lost:g} + delay {delay:g} + "
-                f"msgwait {sbd.msgwait_s:g} = {least:g} s",
-                yaml="sbd: {delay_start: yes}",
-                by_hand=(advise(f"pcs stonith sbd enable SBD_DELAY_START={_round_up(least)}"),),
+                message="the watchdog timeout ends before the quorum device votes: sbd resets healthy nodes",
+                chain=f"quorum device sync_timeout {sync_s:g} s > watchdog timeout {sbd.watchdog_s:g} s",
+                yaml=f"sbd: {{watchdog_timeout: {int(sync_s) + 5}}}",
+                by_hand=(advise(f"pcs stonith sbd enable SBD_WATCHDOG_TIMEOUT={int(sync_s) + 5}"),),
             )
 
 
-def _check_sbd_start_limit(facts: Facts) -> Iterator[RuleResult]:
-    for sbd, unknown_settings in _used_sbd(facts):
-        if unknown_settings:
-            yield unknown_settings
-        if sbd is None or sbd.delay_start_s is None:
-            continue
-        for node, unknown in nodes_with(facts, "units"):
-            if unknown:
-                yield unknown
-            unit = node.unit("sbd.service") if node else None
-            limit = unit.start_timeout_s if unit and unit.is_installed else None
-            if node and limit is not None and limit <= sbd.delay_start_s:
-                yield Problem(
-                    subject=node.node,
-                    message="the start of sbd times out during SBD_DELAY_START, and systemd starts neither corosync "
-                    "nor Pacemaker",
-                    chain=f"TimeoutStartSec {limit:g} s <= SBD_DELAY_START {sbd.delay_start_s:g} s",
-                    yaml="the templates write the drop-in; " + SETUP,
-                    by_hand=(
-                        advise_step(
-                            "systemctl edit sbd.service",
-                            f"TimeoutStartSec={_round_up(1.2 * sbd.delay_start_s)}",
-                            node=node.node,
-                        ),
+@for_each(_used_sbd)
+def _check_sbd_delay_start(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+    if sbd.is_diskless or sbd.delay_start_s is None:
+        return
+    lost = required_ring(facts).totem.lost_ms / 1000.0
+    delay = _longest_delay(facts)
+    least = lost + delay + sbd.msgwait_s
+    if sbd.delay_start_s < least and facts.is_pair:
+        yield Problem(
+            subject="sbd",
+            message="a node is back from its reset before its fencing is over, and is fenced again",
+            chain=f"SBD_DELAY_START {sbd.delay_start_s:g} s < token + consensus {lost:g} + delay {delay:g} + "
+            f"msgwait {sbd.msgwait_s:g} = {least:g} s",
+            yaml="sbd: {delay_start: yes}",
+            by_hand=(advise(f"pcs stonith sbd enable SBD_DELAY_START={math.ceil(least)}"),),
+        )
+
+
+@for_each(_used_sbd)
+def _check_sbd_start_limit(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+    if sbd.delay_start_s is None:
+        return
+    yield from find_unknown_nodes(facts, "units")
+    for node in known_nodes(facts, "units"):
+        unit = node.unit("sbd.service")
+        limit = unit.start_timeout_s if unit and unit.is_installed else None
+        if limit is not None and limit <= sbd.delay_start_s:
+            yield Problem(
+                subject=node.node,
+                message="the start of sbd times out during SBD_DELAY_START, and systemd starts neither corosync "
+                "nor Pacemaker",
+                chain=f"TimeoutStartSec {limit:g} s <= SBD_DELAY_START {sbd.delay_start_s:g} s",
+                yaml="the templates write the drop-in; " + SETUP,
+                by_hand=(
+                    advise_step(
+                        "systemctl edit sbd.service",
+                        f"TimeoutStartSec={math.ceil(1.2 * sbd.delay_start_s)}",
+                        node=node.node,
                     ),
-                )
+                ),
+            )
 
 
 def _check_sbd_softdog(facts: Facts) -> Iterator[RuleResult]:
     if not facts.uses_sbd:
         return
-    for node, unknown in nodes_with(facts, "has_watchdog"):
-        if unknown:
-            yield unknown
-        elif node and node.watchdog and node.watchdog.identity in SOFTDOG:
+    yield from find_unknown_nodes(facts, "has_watchdog")
+    for node in known_nodes(facts, "has_watchdog"):
+        if node.watchdog and node.watchdog.identity in SOFTDOG:
             yield Problem(
                 subject=node.node,
                 message="software watchdog: if the kernel hangs, nothing resets the node",
@@ -292,10 +283,9 @@ def _check_sbd_softdog(facts: Facts) -> Iterator[RuleResult]:
 def _check_sbd_no_watchdog(facts: Facts) -> Iterator[RuleResult]:
     if not facts.uses_sbd:
         return
-    for node, unknown in nodes_with(facts, "has_watchdog"):
-        if unknown:
-            yield unknown
-        elif node and not node.has_watchdog:
+    yield from find_unknown_nodes(facts, "has_watchdog")
+    for node in known_nodes(facts, "has_watchdog"):
+        if not node.has_watchdog:
             yield Problem(
                 subject=node.node,
                 message="no watchdog: sbd does not start, and nothing resets the node",
@@ -308,12 +298,8 @@ def _check_sbd_no_watchdog(facts: Facts) -> Iterator[RuleResult]:
 def _check_sbd_differs(facts: Facts) -> Iterator[RuleResult]:
     if not facts.uses_sbd:
         return
-    by_node = {}
-    for node, unknown in nodes_with(facts, "sbd"):
-        if node is not None and node.sbd is not None:
-            by_node[node.node] = sbd_facts(node.sbd, node.sbd_header or {})
-        elif unknown:
-            yield unknown
+    yield from find_unknown_nodes(facts, "sbd")
+    by_node = {node.node: sbd_facts(node.sbd or {}, node.sbd_header or {}) for node in known_nodes(facts, "sbd")}
     if len({(sbd.devices, sbd.watchdog_s, sbd.msgwait_s) for sbd in by_node.values()}) > 1:
         yield Problem(
             subject="sbd",
@@ -330,10 +316,9 @@ def _check_sbd_differs(facts: Facts) -> Iterator[RuleResult]:
 def _check_sbd_node_name(facts: Facts) -> Iterator[RuleResult]:
     if not facts.uses_sbd:
         return
-    for node, unknown in nodes_with(facts, "sbd"):
-        if unknown:
-            yield unknown
-        if node is None or node.sbd is None or node.uname is None:
+    yield from find_unknown_nodes(facts, "sbd")
+    for node in known_nodes(facts, "sbd"):
+        if node.sbd is None or node.uname is None:
             continue
         name = node_name(node.sbd, node.uname)
         if name.lower() != node.node.lower():
@@ -351,28 +336,22 @@ def _check_sbd_node_name(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_sbd_two_disks(facts: Facts) -> Iterator[RuleResult]:
-    for sbd, unknown in _used_sbd(facts):
-        if unknown:
-            yield unknown
-        elif sbd and len(sbd.devices) == 2:
-            yield Problem(
-                subject="sbd",
-                message="2 disks: both must work, so sbd fails more often than with one disk",
-                chain="2 devices; sbd(8): one, or three",
-                yaml="sbd: devices: one, or three",
-            )
+@for_each(_used_sbd)
+def _check_sbd_two_disks(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+    if len(sbd.devices) == 2:
+        yield Problem(
+            subject="sbd",
+            message="2 disks: both must work, so sbd fails more often than with one disk",
+            chain="2 devices; sbd(8): one, or three",
+            yaml="sbd: devices: one, or three",
+        )
 
 
-def _round_up(number: float) -> int:
-    return int(-(-number // 1))
-
-
-RULES = (
+RULES = in_area(
+    "sbd",
     Rule(
         id="sbd-msgwait",
         severity=ERROR,
-        area=AREA,
         find=_check_sbd_msgwait,
         looks_at="msgwait on the disk against twice the watchdog timeout.",
         why="sbd(8): the node must be down before the cluster counts it as fenced.",
@@ -380,7 +359,6 @@ RULES = (
     Rule(
         id="sbd-stonith-timeout",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_sbd_stonith_timeout,
         looks_at="stonith-timeout against 1.2 times msgwait and the delay.",
@@ -389,7 +367,6 @@ RULES = (
     Rule(
         id="sbd-watchdog-wait",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_sbd_watchdog_wait,
         looks_at="stonith-watchdog-timeout against twice the watchdog timeout, without a disk.",
@@ -398,7 +375,6 @@ RULES = (
     Rule(
         id="sbd-watchdog-turn",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_sbd_watchdog_turn,
         looks_at="The timeouts of the devices in front of a watchdog against 1.2 times stonith-timeout.",
@@ -407,7 +383,6 @@ RULES = (
     Rule(
         id="sbd-watchdog-reserve",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_sbd_watchdog_reserve,
         looks_at="stonith-watchdog-timeout against a fifth of the time that the devices before the watchdog "
@@ -418,7 +393,6 @@ RULES = (
     Rule(
         id="sbd-watchdog-unset",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_sbd_watchdog_unset,
         looks_at="stonith-watchdog-timeout, without a disk.",
@@ -427,7 +401,6 @@ RULES = (
     Rule(
         id="watchdog-without-sbd",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_watchdog_without_sbd,
         looks_at="stonith-watchdog-timeout where sbd does not run.",
@@ -436,7 +409,6 @@ RULES = (
     Rule(
         id="sbd-diskless-pair",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_sbd_diskless_pair,
         looks_at="sbd without a disk on two nodes.",
@@ -445,7 +417,6 @@ RULES = (
     Rule(
         id="sbd-device-sync",
         severity=ERROR,
-        area=AREA,
         needs=(RING,),
         find=_check_sbd_device_sync,
         looks_at="The watchdog timeout against sync_timeout of the quorum device.",
@@ -454,7 +425,6 @@ RULES = (
     Rule(
         id="sbd-delay-start",
         severity=WARNING,
-        area=AREA,
         needs=(RING,),
         find=_check_sbd_delay_start,
         looks_at="SBD_DELAY_START against token, consensus, delay and msgwait, on a pair.",
@@ -463,7 +433,6 @@ RULES = (
     Rule(
         id="sbd-start-limit",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_sbd_start_limit,
         looks_at="TimeoutStartSec of sbd.service against SBD_DELAY_START.",
@@ -472,7 +441,6 @@ RULES = (
     Rule(
         id="sbd-softdog",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_sbd_softdog,
         looks_at="The driver of the watchdog.",
@@ -481,7 +449,6 @@ RULES = (
     Rule(
         id="sbd-no-watchdog",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_sbd_no_watchdog,
         looks_at="That each node has a watchdog where sbd is used.",
@@ -490,7 +457,6 @@ RULES = (
     Rule(
         id="sbd-differs",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_sbd_differs,
         looks_at="sbd's disks and times on all nodes.",
@@ -499,7 +465,6 @@ RULES = (
     Rule(
         id="sbd-node-name",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_sbd_node_name,
         looks_at="The host's name, or -n in SBD_OPTS, against the node's name in the cluster.",
@@ -508,7 +473,6 @@ RULES = (
     Rule(
         id="sbd-two-disks",
         severity=NOTE,
-        area=AREA,
         find=_check_sbd_two_disks,
         looks_at="The number of sbd's disks.",
         why="sbd needs the majority of its disks.",

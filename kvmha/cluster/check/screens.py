@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.guests import AREA
-from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, find_unknown_nodes
+from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, RuleResult, find_unknown_nodes, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.policy.values.formats import format_list
@@ -14,9 +12,6 @@ from kvmha.remedy import advise, advise_step
 from kvmha.store.blocks import DEFINITIONS
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
 
 
 def _check_open_screen(facts: Facts) -> Iterator[RuleResult]:
@@ -53,11 +48,11 @@ def _find_passwords(facts: Facts, path: str) -> Collection[str]:
     return [kind for kind, password in kept.passwords.items() if password] if kept is not None else ()
 
 
-RULES = (
+RULES = in_area(
+    "guests",
     Rule(
         id="open-screen",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_open_screen,
         looks_at="VNC and SPICE of each guest, in its definition and as it runs: a port without a password.",

@@ -6,10 +6,21 @@ import functools
 import itertools
 import math
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.drbd_configuration import PING_TIMEOUT_DS, TIMEOUT_DS, net_number
-from kvmha.cluster.check.rule import CIB, NODES, NOTE, RING, WARNING, Problem, Rule, Unknown, required_ring
+from kvmha.cluster.check.rule import (
+    CIB,
+    NODES,
+    NOTE,
+    RING,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    Unknown,
+    in_area,
+    required_ring,
+)
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.quorum_settings import quorum_settings
@@ -19,11 +30,6 @@ from kvmha.policy.quorum import PartVerdict
 from kvmha.policy.recovery import server_rooms
 from kvmha.remedy import advise_step
 from kvmha.tools.drbd.drbd_conf import DrbdResource
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
-
-AREA = "server rooms"
 
 MARGIN = 4
 """How many usual round trips a timeout has to last: a full line, or a packet that is sent again, takes several."""
@@ -241,11 +247,11 @@ def _check_writes(facts: Facts, *, least_ms: float, below_ms: float) -> Iterator
             )
 
 
-RULES = (
+RULES = in_area(
+    "server rooms",
     Rule(
         id="server-room-votes",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_votes,
         looks_at="The votes that are left without each server room, and the server room of the quorum device.",
@@ -254,7 +260,6 @@ RULES = (
     Rule(
         id="server-room-fencing",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_fencing,
         looks_at="Whether the nodes of each server room can be fenced when nothing in it answers.",
@@ -263,7 +268,6 @@ RULES = (
     Rule(
         id="server-room-replicas",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB),
         find=_check_replicas,
         looks_at="The server rooms of each DRBD resource's replicas and votes.",
@@ -272,7 +276,6 @@ RULES = (
     Rule(
         id="server-room-corosync",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB, NODES),
         find=_check_corosync_times,
         looks_at=f"{MARGIN} times knet's round trip between server rooms, against the token's retransmission, "
@@ -282,7 +285,6 @@ RULES = (
     Rule(
         id="server-room-drbd",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB, NODES),
         find=_check_drbd_times,
         looks_at="The round trip between server rooms, against DRBD's ping-timeout and timeout.",
@@ -291,7 +293,6 @@ RULES = (
     Rule(
         id="server-room-writes-slow",
         severity=WARNING,
-        area=AREA,
         needs=(RING, CIB, NODES),
         find=functools.partial(_check_writes, least_ms=SLOW_MS, below_ms=math.inf),
         looks_at=f"Whether the round trip between replicas in different server rooms is {SLOW_MS:g} ms or more.",
@@ -300,7 +301,6 @@ RULES = (
     Rule(
         id="server-room-writes",
         severity=NOTE,
-        area=AREA,
         needs=(RING, CIB, NODES),
         find=functools.partial(_check_writes, least_ms=NOTICED_MS, below_ms=SLOW_MS),
         looks_at=f"Whether that round trip is {NOTICED_MS:g} ms or more.",

@@ -3,9 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, Unknown
+from kvmha.cluster.check.rule import (
+    CIB,
+    ERROR,
+    WARNING,
+    Problem,
+    Rule,
+    RuleResult,
+    Unknown,
+    for_each,
+    in_area,
+    required_cib,
+)
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.policy.fencing.fencing_levels import without_reserve, worst_case_s
@@ -15,57 +25,49 @@ from kvmha.remedy import advise
 from kvmha.tools.pacemaker.booth_conf import BoothTicket
 from kvmha.tools.pacemaker.cib import Ticket
 
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
 
-AREA = "tickets"
-
-
-def _ticket_constraints(facts: Facts) -> Iterator[tuple[Ticket, BoothTicket | None, Unknown | None]]:
-    """Yield each constraint on a ticket with that ticket's times, or why these are not known."""
-    if facts.cib is not None:
-        for constraint in facts.cib.tickets:
-            if facts.booth is None:
-                yield (
-                    constraint,
-                    None,
-                    Unknown(subject=constraint.ticket, message="times are only on the nodes, in /etc/booth"),
-                )
-            else:
-                matches = [ticket for ticket in facts.booth.tickets if ticket.name == constraint.ticket]
-                yield constraint, matches[0] if matches else None, None
+def _ticket_constraints(facts: Facts) -> Iterator[Ticket | Unknown]:
+    """Yield each constraint on a ticket, or why the times of that ticket are not known."""
+    for constraint in facts.cib.tickets if facts.cib is not None else ():
+        if facts.booth is None:
+            yield Unknown(subject=constraint.ticket, message="times are only on the nodes, in /etc/booth")
+        else:
+            yield constraint
 
 
-def _check_ticket_overlap(facts: Facts) -> Iterator[RuleResult]:
-    for constraint, ticket, unknown in _ticket_constraints(facts):
-        if unknown:
-            yield unknown
-        if ticket is None:
-            continue
-        policy = constraint.loss_policy or "stop"
-        if policy == "freeze":
-            yield Problem(
-                subject=constraint.resource,
-                message="keeps running when the ticket is lost, while the other site starts the resource as well",
-                chain=f"loss-policy freeze of {constraint.id}",
-                yaml="booth: tickets: {loss_policy: fence}",
-                by_hand=(advise(f"pcs constraint ticket add {ticket.name} {constraint.resource} loss-policy=fence"),),
-            )
-            continue
-        needed, chain = _longest_fencing(facts) if policy == "fence" else _longest_stop(facts, constraint)
-        if ticket.acquire_after < needed:
-            yield _describe_overlap(ticket, needed, chain)
+def _find_ticket(facts: Facts, constraint: Ticket) -> BoothTicket | None:
+    tickets = facts.booth.tickets if facts.booth is not None else ()
+    return next((ticket for ticket in tickets if ticket.name == constraint.ticket), None)
 
 
-def _check_later_levels(facts: Facts) -> Iterator[RuleResult]:
-    for constraint, ticket, unknown in _ticket_constraints(facts):
-        if unknown:
-            yield unknown
-        if ticket is not None and constraint.loss_policy == "fence":
-            needed, chain = _longest_fencing(facts, with_later_levels=True)
-            if _longest_fencing(facts)[0] <= ticket.acquire_after < needed:
-                problem = _describe_overlap(ticket, needed, chain)
-                yield problem.replace(message=f"if a fence device fails, {problem.message}")
+@for_each(_ticket_constraints)
+def _check_ticket_overlap(facts: Facts, constraint: Ticket) -> Iterator[RuleResult]:
+    ticket = _find_ticket(facts, constraint)
+    if ticket is None:
+        return
+    policy = constraint.loss_policy or "stop"
+    if policy == "freeze":
+        yield Problem(
+            subject=constraint.resource,
+            message="keeps running when the ticket is lost, while the other site starts the resource as well",
+            chain=f"loss-policy freeze of {constraint.id}",
+            yaml="booth: tickets: {loss_policy: fence}",
+            by_hand=(advise(f"pcs constraint ticket add {ticket.name} {constraint.resource} loss-policy=fence"),),
+        )
+        return
+    needed, chain = _longest_fencing(facts) if policy == "fence" else _longest_stop(facts, constraint)
+    if ticket.acquire_after < needed:
+        yield _describe_overlap(ticket, needed, chain)
+
+
+@for_each(_ticket_constraints)
+def _check_later_levels(facts: Facts, constraint: Ticket) -> Iterator[RuleResult]:
+    ticket = _find_ticket(facts, constraint)
+    if ticket is not None and constraint.loss_policy == "fence":
+        needed, chain = _longest_fencing(facts, with_later_levels=True)
+        if _longest_fencing(facts)[0] <= ticket.acquire_after < needed:
+            problem = _describe_overlap(ticket, needed, chain)
+            yield problem.replace(message=f"if a fence device fails, {problem.message}")
 
 
 def _describe_overlap(ticket: BoothTicket, needed: float, chain: str) -> Problem:
@@ -97,19 +99,19 @@ def _longest_stop(facts: Facts, constraint: Ticket) -> tuple[float, str]:
     names = {constraint.resource, *(name for group in constraint.sets for name in group.resources)}
     worst = 0.0
     which = constraint.resource
-    if facts.cib is not None:
-        for resource in facts.cib.primitives():
-            if resource.id in names or resource.parent in names:
-                limit = facts.timeout_s(facts.cib.effective(resource), "stop")[0] if facts.cib is not None else 0.0
-                if limit > worst:
-                    worst = limit
-                    which = resource.id
+    cib = required_cib(facts)
+    for resource in cib.primitives():
+        if resource.id in names or resource.parent in names:
+            limit = facts.timeout_s(cib.effective(resource), "stop")[0]
+            if limit > worst:
+                worst = limit
+                which = resource.id
     needed = DECIDE_MOST_S + worst
     return needed, f"decision {DECIDE_MOST_S:g} + stop of {which} {worst:g} = {needed:g} s"
 
 
 def _check_ticket_retries(facts: Facts) -> Iterator[RuleResult]:
-    yield from (unknown for _, _, unknown in _ticket_constraints(facts) if unknown)
+    yield from (each for each in _ticket_constraints(facts) if isinstance(each, Unknown))
     if facts.booth is not None:
         for ticket in facts.booth.tickets:
             total = ticket.timeout * (ticket.retries + 1)
@@ -127,7 +129,7 @@ def _check_ticket_retries(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_ticket_voters(facts: Facts) -> Iterator[RuleResult]:
-    yield from (unknown for _, _, unknown in _ticket_constraints(facts) if unknown)
+    yield from (each for each in _ticket_constraints(facts) if isinstance(each, Unknown))
     booth = facts.booth
     if booth is not None and booth.sites and (len(booth.sites) + len(booth.arbitrators)) % 2 == 0:
         yield Problem(
@@ -140,26 +142,24 @@ def _check_ticket_voters(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_ticket_unknown(facts: Facts) -> Iterator[RuleResult]:
-    for constraint, ticket, unknown in _ticket_constraints(facts):
-        if unknown:
-            yield unknown
-        elif ticket is None:
-            yield Problem(
-                subject=constraint.ticket,
-                message=f"no such ticket in booth: {constraint.resource or 'a resource that needs the ticket'} runs "
-                "nowhere",
-                chain=f"constraint {constraint.id}",
-                yaml="booth: tickets: a ticket of this name",
-                by_hand=(f'ticket = "{constraint.ticket}"   # in booth.conf, at all sites',),
-            )
+@for_each(_ticket_constraints)
+def _check_ticket_unknown(facts: Facts, constraint: Ticket) -> Iterator[RuleResult]:
+    if _find_ticket(facts, constraint) is None:
+        yield Problem(
+            subject=constraint.ticket,
+            message=f"no such ticket in booth: {constraint.resource or 'a resource that needs the ticket'} runs "
+            "nowhere",
+            chain=f"constraint {constraint.id}",
+            yaml="booth: tickets: a ticket of this name",
+            by_hand=(f'ticket = "{constraint.ticket}"   # in booth.conf, at all sites',),
+        )
 
 
-RULES = (
+RULES = in_area(
+    "tickets",
     Rule(
         id="ticket-overlap",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_ticket_overlap,
         looks_at="acquire-after of each ticket against the fencing, or the stop, of the ticket's resources.",
@@ -168,7 +168,6 @@ RULES = (
     Rule(
         id="ticket-later-level",
         severity=WARNING,
-        area=AREA,
         needs=(CIB,),
         find=_check_later_levels,
         looks_at="acquire-after against a fencing by the last level.",
@@ -177,7 +176,6 @@ RULES = (
     Rule(
         id="ticket-retries",
         severity=ERROR,
-        area=AREA,
         find=_check_ticket_retries,
         looks_at="timeout times retries of each ticket against its renewal.",
         why="boothd(8) requires the retries to end before the next renewal.",
@@ -185,7 +183,6 @@ RULES = (
     Rule(
         id="ticket-voters",
         severity=ERROR,
-        area=AREA,
         find=_check_ticket_voters,
         looks_at="The number of sites and arbitrators.",
         why="A ticket is granted by a majority.",
@@ -193,7 +190,6 @@ RULES = (
     Rule(
         id="ticket-unknown",
         severity=ERROR,
-        area=AREA,
         needs=(CIB,),
         find=_check_ticket_unknown,
         looks_at="The tickets that constraints name against those of booth.",

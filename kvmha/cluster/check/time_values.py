@@ -3,16 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from kvmha.cluster.check.remedies import set_operation, set_property
-from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule
+from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, RuleResult, required_cib
 from kvmha.cluster.facts import Facts
 from kvmha.policy import timing
 from kvmha.tools.pacemaker.cib import operation_timeout_ms, parse_interval_ms, parse_timeout_ms
-
-if TYPE_CHECKING:
-    from kvmha.cluster.check.rule import RuleResult
 
 AREA = "properties"
 
@@ -48,21 +44,16 @@ def _check_time_unreadable(facts: Facts) -> Iterator[RuleResult]:
                 commands=(set_property(facts, name, ""),),
             )
     guests = {guest.id for guest in facts.guests}
-    if facts.cib is not None:
-        for resource in facts.cib.primitives():
-            for op in resource.operations:
-                if (
-                    op.timeout
-                    and not parse_timeout_ms(op.timeout)
-                    and not (resource.id in guests and op.name in OF_GUESTS)
-                ):
-                    meant = (parse_interval_ms(op.timeout) or operation_timeout_ms(op.timeout)) // 1000
-                    yield Problem(
-                        subject=resource.id,
-                        message=f"not a valid timeout: {op.timeout}; Pacemaker gives {op.name} 20 s",
-                        chain=f"{op.name} timeout={op.timeout}; expected a number and a unit, such as {meant}s",
-                        commands=set_operation(facts, resource, op.name, {"timeout": f"{meant}s"}, op),
-                    )
+    for resource in required_cib(facts).primitives():
+        for op in resource.operations:
+            if op.timeout and not parse_timeout_ms(op.timeout) and not (resource.id in guests and op.name in OF_GUESTS):
+                meant = (parse_interval_ms(op.timeout) or operation_timeout_ms(op.timeout)) // 1000
+                yield Problem(
+                    subject=resource.id,
+                    message=f"not a valid timeout: {op.timeout}; Pacemaker gives {op.name} 20 s",
+                    chain=f"{op.name} timeout={op.timeout}; expected a number and a unit, such as {meant}s",
+                    commands=set_operation(facts, resource, op.name, {"timeout": f"{meant}s"}, op),
+                )
 
 
 def _check_fencing_option_unit(facts: Facts) -> Iterator[RuleResult]:

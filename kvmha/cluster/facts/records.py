@@ -12,6 +12,7 @@ from kvmha.policy import migration_prediction, timing
 from kvmha.policy.cluster.cluster_snapshot import add_scores, parse_score
 from kvmha.policy.disks.disk_places import ClusterMounts, DiskRecord
 from kvmha.policy.fencing import fencing_levels
+from kvmha.policy.fencing.power_agents import POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.policy.guests.firmware_copies import FirmwareRecord
 from kvmha.policy.guests.guest_needs import GuestNeeds
 from kvmha.policy.guests.guest_uses import Conflict
@@ -210,7 +211,6 @@ class Facts(Record):
     """By node, MiB that its guests may use together."""
     node_offers: Mapping[str, Mapping[str, str]] = {}
     """By node, what a description says that it offers to guests, in the form of node attributes."""
-    has_migration_network: bool | None = None
     missing_by_node: Mapping[str, Mapping[str, tuple[str, ...]]] = {}
     """By node that reports it in the cluster, and by guest, what a start needs and the node does not have."""
     reported_locks: Mapping[str, int] = {}
@@ -295,10 +295,22 @@ class Facts(Record):
         """Tell whether a lost node counts as reset by its watchdog; with fencing levels, only if one names that."""
         return any(fencing_levels.WATCHDOG in names for names in self.working_levels(node).values())
 
+    @property
+    def node_attributes(self) -> dict[str, Mapping[str, str]]:
+        """By node, its permanent attributes in the CIB."""
+        return {node.name: node.attributes for node in self.cib.nodes} if self.cib is not None else {}
+
+    @property
+    def nodes_powered_on_later(self) -> frozenset[str]:
+        """The nodes that the alert agent power-on is for."""
+        alerts = self.cib.alerts if self.cib is not None else ()
+        lists = [alert.params.get(POWER_ON_NODES, "") for alert in alerts if alert.path == POWER_ON_ALERT]
+        return frozenset(" ".join(lists).split())
+
     @cached_property
     def server_rooms(self) -> ServerRooms:
         """Where the nodes stand, by their attributes or else by the description."""
-        own = {node.name: node.attributes for node in self.cib.nodes} if self.cib is not None else {}
+        own = self.node_attributes
         return parse_rooms({name: {**self.node_offers.get(name, {}), **own.get(name, {})} for name in self.node_names})
 
     def fence_limit_s(self, device: FenceDevice, action: str) -> float | None:

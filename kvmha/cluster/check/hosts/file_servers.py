@@ -4,28 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.hosts.host_rule import disks_of_guests, known_hosts
+from kvmha.cluster.check.hosts.host_rule import disks_of_guests, known_hosts, list_layers
 from kvmha.cluster.check.operations import find_short_timeout
 from kvmha.cluster.check.remedies import set_timeout
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, Problem, Rule, RuleResult
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, Problem, Rule, RuleResult, in_area
 from kvmha.cluster.facts import Facts
-from kvmha.cluster.facts.records import GuestFacts
-from kvmha.policy.hosts.host_facts import NFS, StorageLayer
+from kvmha.policy.hosts.host_facts import NFS
 from kvmha.remedy import advise, advise_step
-
-AREA = "storage"
 
 SHORT_LEASE_S = 30
 
 
-def _layers(facts: Facts) -> Iterator[tuple[str, GuestFacts, StorageLayer]]:
-    for node, host in known_hosts(facts, "disks"):
-        for guest, disk in disks_of_guests(facts, host):
-            yield from ((node, guest, layer) for layer in disk.layers)
-
-
 def _check_locks_outlast(facts: Facts) -> Iterator[RuleResult]:
-    for _, guest, layer in _layers(facts):
+    for _, guest, layer in list_layers(facts):
         limits = find_short_timeout("start", guest.replace(lock_s=layer.lock_s), facts) if layer.lock_s else None
         if layer.has_endless_locks:
             yield Problem(
@@ -49,7 +40,7 @@ def _check_locks_outlast(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_long_lease(facts: Facts) -> Iterator[RuleResult]:
-    for _, guest, layer in _layers(facts):
+    for _, guest, layer in list_layers(facts):
         if layer.lock_s > SHORT_LEASE_S and not layer.has_endless_locks:
             on_linux = f"lease-time={SHORT_LEASE_S} in [nfsd] of /etc/nfs.conf   # on a Linux server; then restart nfsd"
             yield Problem(
@@ -79,7 +70,7 @@ def _check_root_squash(facts: Facts) -> Iterator[RuleResult]:
 
 
 def _check_selinux_boolean(facts: Facts) -> Iterator[RuleResult]:
-    for node, guest, layer in _layers(facts):
+    for node, guest, layer in list_layers(facts):
         if layer.missing_boolean:
             yield Problem(
                 subject=guest.id,
@@ -89,11 +80,11 @@ def _check_selinux_boolean(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-RULES = (
+RULES = in_area(
+    "storage",
     Rule(
         id="locks-outlast-start",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_locks_outlast,
         looks_at="How long a file server keeps the locks of a lost node, against the start of each guest.",
@@ -102,7 +93,6 @@ RULES = (
     Rule(
         id="selinux-boolean",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_selinux_boolean,
         looks_at="virt_use_nfs, virt_use_samba and virt_use_fusefs, where SELinux is enforcing.",
@@ -111,7 +101,6 @@ RULES = (
     Rule(
         id="long-lease",
         severity=NOTE,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_long_lease,
         looks_at="The lease of NFS, and its equivalent in CephFS and GlusterFS, against half a minute.",
@@ -120,7 +109,6 @@ RULES = (
     Rule(
         id="root-squash",
         severity=NOTE,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_root_squash,
         looks_at="Whether an NFS server refuses guests' disks to root.",

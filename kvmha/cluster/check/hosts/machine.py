@@ -4,13 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.hosts.host_rule import hosts_with, known_hosts
-from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule, RuleResult
+from kvmha.cluster.check.hosts.host_rule import for_each_host, known_hosts
+from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule, RuleResult, in_area
 from kvmha.cluster.facts import Facts
+from kvmha.policy.hosts.host_facts import HostFacts
 from kvmha.remedy import SHELL, advise_step
 from kvmha.tools.packages.package_names import APT
-
-AREA = "machine"
 
 MOST_STEAL_PERCENT = 10.0
 
@@ -42,62 +41,54 @@ LEAVE_OUT = {
 SLOW_CLOCKS = ("acpi_pm", "hpet", "jiffies", "pit", "refined-jiffies")
 
 
-def _check_steal(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "steal_percent"):
-        if unknown:
-            yield unknown
-        elif host and (host.steal_percent or 0.0) >= MOST_STEAL_PERCENT:
+@for_each_host("steal_percent")
+def _check_steal(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    if (host.steal_percent or 0.0) >= MOST_STEAL_PERCENT:
+        yield Problem(
+            subject=node,
+            message="this host is a virtual machine, and loses processor time to other virtual machines: the "
+            "cluster may fence the host during a pause",
+            chain=f"{host.steal_percent:.0f} % steal time since the boot",
+            by_hand=("reserve processors for this host on its hypervisor, or move the host to another hypervisor",),
+        )
+
+
+@for_each_host("stalls")
+def _check_stalls(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    for stall in host.stalls or ():
+        if stall.percent >= MOST_STALL_PERCENT.get(stall.kind, 101.0):
+            processes = "all processes" if stall.kind == "full" else "some processes"
+            meaning, remedy = SHORTAGES[stall.resource]
             yield Problem(
                 subject=node,
-                message="this host is a virtual machine, and loses processor time to other virtual machines: the "
-                "cluster may fence the host during a pause",
-                chain=f"{host.steal_percent:.0f} % steal time since the boot",
-                by_hand=("reserve processors for this host on its hypervisor, or move the host to another hypervisor",),
+                message=meaning,
+                chain=f"{processes} waited for {stall.resource} during {stall.percent:.0f} % of the last 5 minutes",
+                by_hand=(remedy.format(node=node),),
             )
 
 
-def _check_stalls(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "stalls"):
-        if unknown:
-            yield unknown
-        for stall in (host and host.stalls) or ():
-            if stall.percent >= MOST_STALL_PERCENT.get(stall.kind, 101.0):
-                processes = "all processes" if stall.kind == "full" else "some processes"
-                meaning, remedy = SHORTAGES[stall.resource]
-                yield Problem(
-                    subject=node,
-                    message=meaning,
-                    chain=f"{processes} waited for {stall.resource} during {stall.percent:.0f} % of the last 5 minutes",
-                    by_hand=(remedy.format(node=node),),
-                )
+@for_each_host("clock_source")
+def _check_slow_clock(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    if host.clock_source in SLOW_CLOCKS:
+        yield Problem(
+            subject=node,
+            message="the kernel does not trust the processor's own clock, and reading the time is slow",
+            chain=f"clock source {host.clock_source}; expected tsc",
+            by_hand=(advise_step((*SHELL, "dmesg | grep -i tsc"), "says why; often an old BIOS", node=node),),
+        )
 
 
-def _check_slow_clock(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "clock_source"):
-        if unknown:
-            yield unknown
-        elif host and host.clock_source in SLOW_CLOCKS:
-            yield Problem(
-                subject=node,
-                message="the kernel does not trust the processor's own clock, and reading the time is slow",
-                chain=f"clock source {host.clock_source}; expected tsc",
-                by_hand=(advise_step((*SHELL, "dmesg | grep -i tsc"), "says why; often an old BIOS", node=node),),
-            )
-
-
-def _check_zoned_disk(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "zoned_disks"):
-        if unknown:
-            yield unknown
-        for disk in (host and host.zoned_disks) or ():
-            name, _, model = disk.partition(" ")
-            yield Problem(
-                subject=node,
-                message=f"{name} is written in zones, as shingled disks are: the random writes of guests stall the "
-                "disk for seconds",
-                chain=f"/sys/block/{name}/queue/zoned: {model}",
-                by_hand=("use this disk for backups, and another disk for guests",),
-            )
+@for_each_host("zoned_disks")
+def _check_zoned_disk(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    for disk in host.zoned_disks or ():
+        name, _, model = disk.partition(" ")
+        yield Problem(
+            subject=node,
+            message=f"{name} is written in zones, as shingled disks are: the random writes of guests stall the "
+            "disk for seconds",
+            chain=f"/sys/block/{name}/queue/zoned: {model}",
+            by_hand=("use this disk for backups, and another disk for guests",),
+        )
 
 
 def _check_kernel_differs(facts: Facts) -> Iterator[RuleResult]:
@@ -134,44 +125,40 @@ def _check_microcode_differs(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-def _check_unattended_upgrades(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "unattended_upgrades"):
-        if unknown:
-            yield unknown
-        for program in (host and host.unattended_upgrades) or ():
-            yield Problem(
-                subject=node,
-                message="installs new versions of corosync and Pacemaker by itself: their packages restart the cluster "
-                "under running guests, on all nodes in the same hour",
-                chain=f"{program} is on, and does not leave out corosync and pacemaker",
-                by_hand=(f"{LEAVE_OUT.get(program, f'turn {program} off')}   # on {node}; kvmha update installs them",),
-            )
+@for_each_host("unattended_upgrades")
+def _check_unattended_upgrades(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    for program in host.unattended_upgrades or ():
+        yield Problem(
+            subject=node,
+            message="installs new versions of corosync and Pacemaker by itself: their packages restart the cluster "
+            "under running guests, on all nodes in the same hour",
+            chain=f"{program} is on, and does not leave out corosync and pacemaker",
+            by_hand=(f"{LEAVE_OUT.get(program, f'turn {program} off')}   # on {node}; kvmha update installs them",),
+        )
 
 
-def _check_cockpit_machines(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "has_cockpit_machines"):
-        if unknown:
-            yield unknown
-        elif host and host.has_cockpit_machines:
-            manager = next(each.package_manager for each in facts.nodes if each.host is host) or APT
-            yield Problem(
-                subject=node,
-                message="Cockpit's page Virtual machines shuts down, migrates and changes guests without the cluster, "
-                "which takes that for a failure",
-                chain="cockpit-machines is installed",
-                by_hand=(
-                    advise_step(
-                        f"{manager} remove cockpit-machines", "cockpit-kvmha has a page for the cluster", node=node
-                    ),
+@for_each_host("has_cockpit_machines")
+def _check_cockpit_machines(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    if host.has_cockpit_machines:
+        manager = next(each.package_manager for each in facts.nodes if each.host is host) or APT
+        yield Problem(
+            subject=node,
+            message="Cockpit's page Virtual machines shuts down, migrates and changes guests without the cluster, "
+            "which takes that for a failure",
+            chain="cockpit-machines is installed",
+            by_hand=(
+                advise_step(
+                    f"{manager} remove cockpit-machines", "cockpit-kvmha has a page for the cluster", node=node
                 ),
-            )
+            ),
+        )
 
 
-RULES = (
+RULES = in_area(
+    "machine",
     Rule(
         id="unattended-upgrades",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_unattended_upgrades,
         looks_at="Whether unattended-upgrades or dnf-automatic would install corosync or Pacemaker.",
@@ -180,7 +167,6 @@ RULES = (
     Rule(
         id="cockpit-machines",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_cockpit_machines,
         looks_at="Whether Cockpit's page for libvirt is installed.",
@@ -189,7 +175,6 @@ RULES = (
     Rule(
         id="steal",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_steal,
         looks_at="Steal time: processor time that this host's hypervisor gave to other machines.",
@@ -198,7 +183,6 @@ RULES = (
     Rule(
         id="stalls",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_stalls,
         looks_at="How long processes waited for memory and disks in the last five minutes.",
@@ -207,7 +191,6 @@ RULES = (
     Rule(
         id="zoned-disk",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_zoned_disk,
         looks_at="Disks that report being written in zones.",
@@ -216,7 +199,6 @@ RULES = (
     Rule(
         id="microcode-differs",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_microcode_differs,
         looks_at="The microcode of nodes with the same processor.",
@@ -225,7 +207,6 @@ RULES = (
     Rule(
         id="slow-clock",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_slow_clock,
         looks_at="The kernel's clock source.",
@@ -234,7 +215,6 @@ RULES = (
     Rule(
         id="kernel-differs",
         severity=NOTE,
-        area=AREA,
         needs=(NODES,),
         find=_check_kernel_differs,
         looks_at="The kernels that the nodes run.",

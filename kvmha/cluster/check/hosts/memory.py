@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.hosts.host_rule import hosts_with
-from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule, RuleResult
+from kvmha.cluster.check.hosts.host_rule import for_each_host
+from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule, RuleResult, in_area
 from kvmha.cluster.facts import Facts
+from kvmha.policy.hosts.host_facts import HostFacts
 from kvmha.policy.values.units import KIB_PER_GIB, KIB_PER_MIB
 from kvmha.remedy import SHELL, advise_step
-
-AREA = "memory"
-
 
 LEAST_SWAPPED_KIB = 16 * KIB_PER_MIB
 """A guest has some pages that nobody ever reads again, and they do no harm in swap."""
@@ -24,116 +22,108 @@ SMALL_PAGES_SHARE = 0.5
 REMOTE_SHARE = 0.1
 
 
-def _check_guest_swapped(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "guest_memory"):
-        if unknown:
-            yield unknown
-        for guest in (host and host.guest_memory) or ():
-            if guest.swapped_kib >= LEAST_SWAPPED_KIB:
+@for_each_host("guest_memory")
+def _check_guest_swapped(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    for guest in host.guest_memory or ():
+        if guest.swapped_kib >= LEAST_SWAPPED_KIB:
+            yield Problem(
+                subject=guest.guest,
+                message=f"memory partly in swap on {node}: the guest waits for the disk at each access to a "
+                "swapped page, and a migration reads all these pages back",
+                chain=f"{guest.swapped_kib / KIB_PER_MIB:.0f} MiB in swap, {guest.resident_kib / KIB_PER_MIB:.0f} "
+                "MiB in memory",
+                by_hand=(
+                    f"move a guest away from {node}, then swapoff -a && swapon -a   # on {node}; needs that much "
+                    "free memory",
+                ),
+            )
+
+
+@for_each_host("huge_pages")
+def _check_huge_pages_unused(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    for pool in host.huge_pages or ():
+        unused = min(pool.free_kib, pool.total_kib - pool.wanted_kib)
+        if unused >= LEAST_UNUSED_KIB:
+            count = (pool.total_kib - unused) // pool.size_kib
+            yield Problem(
+                subject=node,
+                message="memory is reserved as huge pages that no guest of the cluster uses, and is missing after "
+                "the loss of another node",
+                chain=f"{unused / KIB_PER_GIB:.1f} of {pool.total_kib / KIB_PER_GIB:.1f} GiB unused; all guests "
+                f"together use {pool.wanted_kib / KIB_PER_GIB:.1f} GiB",
+                # What is rendered from it are pages of this size.
+                yaml=f"hosts: {{hugepages: {count}}}" if pool.size_kib == 2 * KIB_PER_MIB else "",
+                by_hand=(
+                    advise_step(
+                        (
+                            *SHELL,
+                            f"echo {count} > /sys/kernel/mm/hugepages/hugepages-{pool.size_kib}kB/nr_hugepages",
+                        ),
+                        "and the same in /etc/sysctl.d or on the kernel's command line",
+                        node=node,
+                    ),
+                ),
+            )
+
+
+@for_each_host("transparent_huge_pages")
+def _check_small_pages(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    for guest in host.guest_memory or ():
+        held = guest.resident_kib
+        if guest.huge_kib is not None and held >= LARGE_GUEST_KIB:
+            share = guest.huge_kib / held
+            if share < SMALL_PAGES_SHARE:
+                is_off = host.transparent_huge_pages == "never"
                 yield Problem(
                     subject=guest.guest,
-                    message=f"memory partly in swap on {node}: the guest waits for the disk at each access to a "
-                    "swapped page, and a migration reads all these pages back",
-                    chain=f"{guest.swapped_kib / KIB_PER_MIB:.0f} MiB in swap, {guest.resident_kib / KIB_PER_MIB:.0f} "
-                    "MiB in memory",
-                    by_hand=(
-                        f"move a guest away from {node}, then swapoff -a && swapon -a   # on {node}; needs that much "
-                        "free memory",
-                    ),
-                )
-
-
-def _check_huge_pages_unused(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "huge_pages"):
-        if unknown:
-            yield unknown
-        for pool in (host and host.huge_pages) or ():
-            unused = min(pool.free_kib, pool.total_kib - pool.wanted_kib)
-            if unused >= LEAST_UNUSED_KIB:
-                count = (pool.total_kib - unused) // pool.size_kib
-                yield Problem(
-                    subject=node,
-                    message="memory is reserved as huge pages that no guest of the cluster uses, and is missing after "
-                    "the loss of another node",
-                    chain=f"{unused / KIB_PER_GIB:.1f} of {pool.total_kib / KIB_PER_GIB:.1f} GiB unused; all guests "
-                    f"together use {pool.wanted_kib / KIB_PER_GIB:.1f} GiB",
-                    # What is rendered from it are pages of this size.
-                    yaml=f"hosts: {{hugepages: {count}}}" if pool.size_kib == 2 * KIB_PER_MIB else "",
+                    message=f"most of the guest's memory on {node} is in pages of 4 KiB, which cost more processor "
+                    "time than huge pages",
+                    chain=f"{share:.0%} of {held / KIB_PER_GIB:.1f} GiB in huge pages; transparent_hugepage="
+                    f"{host.transparent_huge_pages}",
                     by_hand=(
                         advise_step(
-                            (
-                                *SHELL,
-                                f"echo {count} > /sys/kernel/mm/hugepages/hugepages-{pool.size_kib}kB/nr_hugepages",
-                            ),
-                            "and the same in /etc/sysctl.d or on the kernel's command line",
+                            (*SHELL, "echo madvise > /sys/kernel/mm/transparent_hugepage/enabled"),
+                            "for guests that start afterwards",
                             node=node,
-                        ),
+                        )
+                        if is_off
+                        else f"<memoryBacking><hugepages/></memoryBacking> in the definition of {guest.guest}, "
+                        "with huge pages reserved on all nodes",
                     ),
                 )
 
 
-def _check_small_pages(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "transparent_huge_pages"):
-        if unknown:
-            yield unknown
-        for guest in (host and host.guest_memory) or ():
-            held = guest.resident_kib
-            if host and guest.huge_kib is not None and held >= LARGE_GUEST_KIB:
-                share = guest.huge_kib / held
-                if share < SMALL_PAGES_SHARE:
-                    is_off = host.transparent_huge_pages == "never"
-                    yield Problem(
-                        subject=guest.guest,
-                        message=f"most of the guest's memory on {node} is in pages of 4 KiB, which cost more processor "
-                        "time than huge pages",
-                        chain=f"{share:.0%} of {held / KIB_PER_GIB:.1f} GiB in huge pages; transparent_hugepage="
-                        f"{host.transparent_huge_pages}",
-                        by_hand=(
-                            advise_step(
-                                (*SHELL, "echo madvise > /sys/kernel/mm/transparent_hugepage/enabled"),
-                                "for guests that start afterwards",
-                                node=node,
-                            )
-                            if is_off
-                            else f"<memoryBacking><hugepages/></memoryBacking> in the definition of {guest.guest}, "
-                            "with huge pages reserved on all nodes",
-                        ),
-                    )
+@for_each_host("numa_nodes")
+def _check_two_numa_nodes(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    for guest in host.guest_memory or ():
+        held = sum(guest.by_numa_node)
+        largest = max(host.numa_nodes or (), default=0)
+        if held < LARGE_GUEST_KIB or held > largest:
+            continue
+        remote = 1 - max(guest.by_numa_node) / held
+        if remote >= REMOTE_SHARE:
+            parts = ", ".join(
+                f"{kib / KIB_PER_GIB:.1f} GiB on NUMA node {number}"
+                for number, kib in enumerate(guest.by_numa_node)
+                if kib
+            )
+            yield Problem(
+                subject=guest.guest,
+                message=f"the guest's memory on {node} is spread over NUMA nodes although it would fit into one: "
+                "access to remote memory is slower",
+                chain=f"{parts}; a NUMA node has {largest / KIB_PER_GIB:.1f} GiB",
+                by_hand=(
+                    f"<vcpu placement='auto'> and <numatune><memory mode='preferred' placement='auto'/></numatune> "
+                    f"in the definition of {guest.guest}; libvirt asks numad, which has to be installed",
+                ),
+            )
 
 
-def _check_two_numa_nodes(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "numa_nodes"):
-        if unknown:
-            yield unknown
-        for guest in (host and host.guest_memory) or ():
-            held = sum(guest.by_numa_node)
-            largest = max((host and host.numa_nodes) or (), default=0)
-            if held < LARGE_GUEST_KIB or held > largest:
-                continue
-            remote = 1 - max(guest.by_numa_node) / held
-            if remote >= REMOTE_SHARE:
-                parts = ", ".join(
-                    f"{kib / KIB_PER_GIB:.1f} GiB on NUMA node {number}"
-                    for number, kib in enumerate(guest.by_numa_node)
-                    if kib
-                )
-                yield Problem(
-                    subject=guest.guest,
-                    message=f"the guest's memory on {node} is spread over NUMA nodes although it would fit into one: "
-                    "access to remote memory is slower",
-                    chain=f"{parts}; a NUMA node has {largest / KIB_PER_GIB:.1f} GiB",
-                    by_hand=(
-                        f"<vcpu placement='auto'> and <numatune><memory mode='preferred' placement='auto'/></numatune> "
-                        f"in the definition of {guest.guest}; libvirt asks numad, which has to be installed",
-                    ),
-                )
-
-
-RULES = (
+RULES = in_area(
+    "memory",
     Rule(
         id="guest-swapped",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_guest_swapped,
         looks_at="How much of each running guest is in swap.",
@@ -142,7 +132,6 @@ RULES = (
     Rule(
         id="huge-pages-unused",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_huge_pages_unused,
         looks_at="Reserved huge pages against the huge pages that all guests use.",
@@ -151,7 +140,6 @@ RULES = (
     Rule(
         id="small-pages",
         severity=NOTE,
-        area=AREA,
         needs=(NODES,),
         find=_check_small_pages,
         looks_at="The share of each guest's memory in huge pages, from 1 GiB on.",
@@ -160,7 +148,6 @@ RULES = (
     Rule(
         id="two-numa-nodes",
         severity=NOTE,
-        area=AREA,
         needs=(NODES,),
         find=_check_two_numa_nodes,
         looks_at="The NUMA nodes that each guest's memory is on.",

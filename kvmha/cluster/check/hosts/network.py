@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.hosts.host_rule import hosts_with, known_hosts
-from kvmha.cluster.check.rule import ERROR, NODES, WARNING, Problem, Rule, RuleResult, Unknown
+from kvmha.cluster.check.hosts.host_rule import for_each_host, known_hosts
+from kvmha.cluster.check.rule import ERROR, NODES, WARNING, Problem, Rule, RuleResult, Unknown, in_area
 from kvmha.cluster.facts import Facts
+from kvmha.policy.hosts.host_facts import HostFacts
 from kvmha.remedy import advise_step
-
-AREA = "network"
 
 FULL_SPEED = 0.9
 """From this share of a card's speed on, a connection counts as fast enough."""
@@ -18,44 +17,38 @@ RECEIVE_SHARE = 0.5
 """The part of the receive buffer that the kernel offers as the window (tcp(7), tcp_adv_win_scale)."""
 
 
-def _check_path_mtu(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "paths"):
-        if unknown:
-            yield unknown
-        for path in (host and host.paths) or ():
-            if path.carries_mtu is None:
-                yield Unknown(subject=node, message=f"{path.node} does not answer pings to {path.address}")
-            elif not path.carries_mtu:
-                yield Problem(
-                    subject=node,
-                    message=f"large packets to {path.node} are lost, and small ones arrive: a migration gets stuck, "
-                    "and the cluster breaks under load",
-                    chain=f"{path.device}: packets of {path.mtu} bytes do not reach {path.address}",
-                    by_hand=(
-                        f"set the same MTU on {path.device}, on the link of {path.node}, and on every switch between "
-                        "the nodes",
-                    ),
-                )
+@for_each_host("paths")
+def _check_path_mtu(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    for path in host.paths or ():
+        if path.carries_mtu is None:
+            yield Unknown(subject=node, message=f"{path.node} does not answer pings to {path.address}")
+        elif not path.carries_mtu:
+            yield Problem(
+                subject=node,
+                message=f"large packets to {path.node} are lost, and small ones arrive: a migration gets stuck, "
+                "and the cluster breaks under load",
+                chain=f"{path.device}: packets of {path.mtu} bytes do not reach {path.address}",
+                by_hand=(
+                    f"set the same MTU on {path.device}, on the link of {path.node}, and on every switch between "
+                    "the nodes",
+                ),
+            )
 
 
-def _check_bond_leg(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "bonds"):
-        if unknown:
-            yield unknown
-        for bond in (host and host.bonds) or ():
-            live = len(bond.legs) - len(bond.dead_legs)
-            # The kernel's module makes a bond0 that nobody uses.
-            if bond.legs and live < 2:
-                yield Problem(
-                    subject=node,
-                    message=f"{bond.name} has no second working link: the next failure of a cable or a switch takes "
-                    "the bond down",
-                    chain=f"{live} of {len(bond.legs)} links work"
-                    + (f"; not {', '.join(bond.dead_legs)}" if bond.dead_legs else ""),
-                    by_hand=(
-                        advise_step(f"cat /proc/net/bonding/{bond.name}", "shows the state of each link", node=node),
-                    ),
-                )
+@for_each_host("bonds")
+def _check_bond_leg(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    for bond in host.bonds or ():
+        live = len(bond.legs) - len(bond.dead_legs)
+        # The kernel's module makes a bond0 that nobody uses.
+        if bond.legs and live < 2:
+            yield Problem(
+                subject=node,
+                message=f"{bond.name} has no second working link: the next failure of a cable or a switch takes "
+                "the bond down",
+                chain=f"{live} of {len(bond.legs)} links work"
+                + (f"; not {', '.join(bond.dead_legs)}" if bond.dead_legs else ""),
+                by_hand=(advise_step(f"cat /proc/net/bonding/{bond.name}", "shows the state of each link", node=node),),
+            )
 
 
 def _check_spanning_tree(facts: Facts) -> Iterator[RuleResult]:
@@ -103,11 +96,11 @@ def _check_tcp_buffers(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-RULES = (
+RULES = in_area(
+    "network",
     Rule(
         id="path-mtu",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_path_mtu,
         looks_at="That packets of the link's MTU reach every other node.",
@@ -116,7 +109,6 @@ RULES = (
     Rule(
         id="bond-leg",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_bond_leg,
         looks_at="The working links of each bond.",
@@ -125,7 +117,6 @@ RULES = (
     Rule(
         id="spanning-tree",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_spanning_tree,
         looks_at="Spanning tree on the guests' bridges.",
@@ -134,7 +125,6 @@ RULES = (
     Rule(
         id="tcp-buffers",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_tcp_buffers,
         looks_at="The largest TCP buffers against speed and round-trip time of the path to each node.",

@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.cluster.check.hosts.host_rule import known_hosts
-from kvmha.cluster.check.rule import ERROR, NODES, WARNING, Problem, Rule, RuleResult, Unknown
+from kvmha.cluster.check.rule import ERROR, NODES, WARNING, Problem, Rule, RuleResult, Unknown, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.policy.disks import thin_layout
 from kvmha.remedy import advise_step
 from kvmha.tools.block import dmsetup
 from kvmha.tools.linux import security_modules
-
-AREA = "storage"
 
 
 def _check_sectors(facts: Facts) -> Iterator[RuleResult]:
@@ -71,11 +69,11 @@ def _check_labels(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-RULES = (
+RULES = in_area(
+    "storage",
     Rule(
         id="selinux-labels",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_labels,
         looks_at="The labels of DRBD's handlers and records, where SELinux is enforcing.",
@@ -84,7 +82,6 @@ RULES = (
     Rule(
         id="sectors-differ",
         severity=ERROR,
-        area=AREA,
         needs=(NODES,),
         find=_check_sectors,
         looks_at="The logical sectors of the disks below each DRBD resource, on all nodes.",
@@ -93,7 +90,6 @@ RULES = (
     Rule(
         id="thin-chunks",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_chunks,
         looks_at="The chunks of the thin pools below DRBD.",
@@ -102,7 +98,6 @@ RULES = (
     Rule(
         id="thin-metadata-snapshot",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_metadata_snapshots,
         looks_at="Foreign metadata snapshots of the thin pools below DRBD.",

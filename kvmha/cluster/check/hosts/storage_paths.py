@@ -4,23 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.hosts.host_rule import disks_of_guests, known_hosts
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule, RuleResult
+from kvmha.cluster.check.hosts.host_rule import disks_of_guests, known_hosts, list_layers
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule, RuleResult, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.policy.hosts.host_facts import DRBD, MULTIPATH, NFS, StorageLayer
 from kvmha.policy.values.formats import format_count
 from kvmha.remedy import advise_step
 
-AREA = "storage"
-
 
 def _multipath_maps(facts: Facts) -> Iterator[tuple[str, str, StorageLayer]]:
     """Yield each map that is below a guest's disk, with the node and the guest."""
-    for node, host in known_hosts(facts, "disks"):
-        for guest, disk in disks_of_guests(facts, host):
-            for layer in disk.layers:
-                if layer.kind == MULTIPATH and layer.live_paths is not None:
-                    yield node, guest.id, layer
+    for node, guest, layer in list_layers(facts):
+        if layer.kind == MULTIPATH and layer.live_paths is not None:
+            yield node, guest.id, layer
 
 
 def _check_one_path(facts: Facts) -> Iterator[RuleResult]:
@@ -92,11 +88,11 @@ def _check_export_differs(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-RULES = (
+RULES = in_area(
+    "storage",
     Rule(
         id="disk-differs",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_disk_differs,
         looks_at="The WWIDs of the disks that a guest's definition names, on all nodes.",
@@ -105,7 +101,6 @@ RULES = (
     Rule(
         id="export-differs",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_export_differs,
         looks_at="The NFS exports below each guest's disks, on all nodes.",
@@ -114,7 +109,6 @@ RULES = (
     Rule(
         id="one-path",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_one_path,
         looks_at="The live paths of each multipath map below guests' disks.",
@@ -123,7 +117,6 @@ RULES = (
     Rule(
         id="one-card",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_one_card,
         looks_at="The adapters that the live paths go through.",

@@ -7,10 +7,10 @@ from math import ceil
 
 from kvmha.cluster.check.drbd_configuration import fencing_policy
 from kvmha.cluster.check.drbd_resources import HANDLER_S, peer_lost_s
-from kvmha.cluster.check.hosts.host_rule import disks_of_guests, hosts_with, known_hosts
+from kvmha.cluster.check.hosts.host_rule import disks_of_guests, for_each_host, known_hosts, list_layers
 from kvmha.cluster.check.recovery import predict_recovery
 from kvmha.cluster.check.remedies import set_timeout
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, RuleResult, Unknown
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, RuleResult, Unknown, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy import timing
@@ -34,8 +34,6 @@ from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.error_policy import STOP
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 
-AREA = "storage"
-
 NFS_DRILL = "nfs-lost"
 
 FAST_FAIL_S = 5
@@ -45,29 +43,26 @@ STOP_SHARE = 0.5
 """The part of a stop's time that a remedy lets I/O wait; the rest is for the guest's own end."""
 
 
-def _check_storage_wait(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "disks"):
-        if unknown:
-            yield unknown
-        if host:
-            for guest, disk in disks_of_guests(facts, host):
-                layers = _with_drbd(facts, node, disk)
-                unclear = (layer for layer in layers if layer.wait_s is None and not layer.is_endless)
-                reasons = [f"{layer.name}: time-outs not known: {layer.setting}" for layer in unclear]
-                for reason in (disk.why_unknown, *reasons):
-                    if reason:
-                        yield Unknown(subject=guest.id, message=f"{node}: {disk.target}: {reason}")
-                wait = _wait_in_kernel(layers)
-                stop_s = facts.timeout_s(guest.resource, "stop")[0]
-                if host and wait and not wait.is_endless and wait.seconds >= stop_s:
-                    yield Problem(
-                        subject=guest.id,
-                        message="if the guest's storage is lost, I/O waits longer than a stop may take: "
-                        f"the stop fails, and {node} is fenced{_guests_there(host, disk)}",
-                        chain=f"{wait.chain} >= stop {stop_s:g} s{_fencing(facts, node)}",
-                        commands=_longer_stop(facts, guest, wait.seconds) if _is_drbd_alone(disk) else (),
-                        by_hand=() if _is_drbd_alone(disk) else _shorter_wait(disk, stop_s, node),
-                    )
+@for_each_host("disks")
+def _check_storage_wait(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    for guest, disk in disks_of_guests(facts, host):
+        layers = _with_drbd(facts, node, disk)
+        unclear = (layer for layer in layers if layer.wait_s is None and not layer.is_endless)
+        reasons = [f"{layer.name}: time-outs not known: {layer.setting}" for layer in unclear]
+        for reason in (disk.why_unknown, *reasons):
+            if reason:
+                yield Unknown(subject=guest.id, message=f"{node}: {disk.target}: {reason}")
+        wait = _wait_in_kernel(layers)
+        stop_s = facts.timeout_s(guest.resource, "stop")[0]
+        if wait and not wait.is_endless and wait.seconds >= stop_s:
+            yield Problem(
+                subject=guest.id,
+                message="if the guest's storage is lost, I/O waits longer than a stop may take: "
+                f"the stop fails, and {node} is fenced{_guests_there(host, disk)}",
+                chain=f"{wait.chain} >= stop {stop_s:g} s{_fencing(facts, node)}",
+                commands=_longer_stop(facts, guest, wait.seconds) if _is_drbd_alone(disk) else (),
+                by_hand=() if _is_drbd_alone(disk) else _shorter_wait(disk, stop_s, node),
+            )
 
 
 def _check_storage_queue(facts: Facts) -> Iterator[RuleResult]:
@@ -164,43 +159,38 @@ def _shorter_wait(disk: GuestDisk, stop_s: float, node: str) -> tuple[str, ...]:
 
 
 def _check_nfs_soft(facts: Facts) -> Iterator[RuleResult]:
-    for node, host in known_hosts(facts, "disks"):
-        for guest, disk in disks_of_guests(facts, host):
-            for layer in disk.layers:
-                if layer.is_soft:
-                    after = "" if layer.wait_s is None else f": error after {layer.wait_s:g} s without an answer"
-                    yield Problem(
-                        subject=guest.id,
-                        message=f"an outage of the NFS server becomes an I/O error on {node}, and what the guest has "
-                        "written may be lost",
-                        chain=f"{layer.name}: {layer.setting}{after}",
-                        by_hand=(
-                            f"/etc/fstab: hard in place of soft for {layer.name}; then drain {node}, and mount the "
-                            "export again",
-                        ),
-                    )
+    for node, guest, layer in list_layers(facts):
+        if layer.is_soft:
+            after = "" if layer.wait_s is None else f": error after {layer.wait_s:g} s without an answer"
+            yield Problem(
+                subject=guest.id,
+                message=f"an outage of the NFS server becomes an I/O error on {node}, and what the guest has "
+                "written may be lost",
+                chain=f"{layer.name}: {layer.setting}{after}",
+                by_hand=(
+                    f"/etc/fstab: hard in place of soft for {layer.name}; then drain {node}, and mount the "
+                    "export again",
+                ),
+            )
 
 
 def _check_nfs_untried(facts: Facts) -> Iterator[RuleResult]:
-    hosts = known_hosts(facts, "disks")
-    if any(NFS_DRILL in (host.drills or ()) for _, host in hosts):
+    if any(NFS_DRILL in (host.drills or ()) for _, host in known_hosts(facts, "disks")):
         return
-    for node, host in hosts:
-        for guest, disk in disks_of_guests(facts, host):
-            for layer in disk.layers:
-                if layer.kind == NFS and not layer.is_soft:
-                    yield Problem(
-                        subject=guest.id,
-                        message="waits for the NFS server during an outage, and no drill has tested whether the guest "
-                        "continues afterwards",
-                        chain=f"{layer.name}: {layer.setting}; no drill {NFS_DRILL} that passed",
-                        by_hand=(
-                            advise_step(
-                                f"kvmha drill run {NFS_DRILL} --node {node} --destructive",
-                                "cuts the server off for 15 s",
-                            ),
-                        ),
-                    )
+    for node, guest, layer in list_layers(facts):
+        if layer.kind == NFS and not layer.is_soft:
+            yield Problem(
+                subject=guest.id,
+                message="waits for the NFS server during an outage, and no drill has tested whether the guest "
+                "continues afterwards",
+                chain=f"{layer.name}: {layer.setting}; no drill {NFS_DRILL} that passed",
+                by_hand=(
+                    advise_step(
+                        f"kvmha drill run {NFS_DRILL} --node {node} --destructive",
+                        "cuts the server off for 15 s",
+                    ),
+                ),
+            )
 
 
 def _check_disk_error_policy(facts: Facts) -> Iterator[RuleResult]:
@@ -238,11 +228,11 @@ def _check_disk_error_policy(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-RULES = (
+RULES = in_area(
+    "storage",
     Rule(
         id="storage-wait",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_storage_wait,
         looks_at="How long multipath, iSCSI, Fibre Channel, NVMe over fabrics, rbd and DRBD keep the I/O of lost "
@@ -252,7 +242,6 @@ RULES = (
     Rule(
         id="nfs-soft",
         severity=ERROR,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_nfs_soft,
         looks_at="The mount options of NFS below guests' disks.",
@@ -261,7 +250,6 @@ RULES = (
     Rule(
         id="storage-queue",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_storage_queue,
         looks_at="Multipath, iSCSI, NVMe over fabrics and rbd that keep I/O until the storage is back.",
@@ -270,7 +258,6 @@ RULES = (
     Rule(
         id="disk-error-policy",
         severity=WARNING,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_disk_error_policy,
         looks_at="error_policy of disks on storage that can be lost, and whether the agent resumes a paused guest.",
@@ -279,7 +266,6 @@ RULES = (
     Rule(
         id="nfs-untried",
         severity=NOTE,
-        area=AREA,
         needs=(CIB, NODES),
         find=_check_nfs_untried,
         looks_at="That a drill nfs-lost has passed, where guests' disks are on a hard mount.",

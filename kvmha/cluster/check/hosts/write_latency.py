@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.hosts.host_rule import hosts_with, known_hosts
-from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule, RuleResult
+from kvmha.cluster.check.hosts.host_rule import for_each_host, known_hosts
+from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule, RuleResult, in_area
 from kvmha.cluster.facts import Facts
-
-AREA = "storage"
+from kvmha.policy.hosts.host_facts import HostFacts
 
 SLOWER = 3.0
 """How much slower than its twin a file system is when that is a finding."""
@@ -35,23 +34,21 @@ def _check_slow_twin(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-def _show_write_latency(facts: Facts) -> Iterator[RuleResult]:
-    for node, host, unknown in hosts_with(facts, "write_latency"):
-        if unknown:
-            yield unknown
-        for latency in (host and host.write_latency) or ():
-            yield Problem(
-                subject=node,
-                message=f"a write to {latency.folder} is on the disk after {latency.sync_ms:.1f} ms in 99 of 100 cases",
-                chain="fio, 4 KiB, each write followed by fdatasync, 30 s",
-            )
+@for_each_host("write_latency")
+def _show_write_latency(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+    for latency in host.write_latency or ():
+        yield Problem(
+            subject=node,
+            message=f"a write to {latency.folder} is on the disk after {latency.sync_ms:.1f} ms in 99 of 100 cases",
+            chain="fio, 4 KiB, each write followed by fdatasync, 30 s",
+        )
 
 
-RULES = (
+RULES = in_area(
+    "storage",
     Rule(
         id="slow-twin",
         severity=WARNING,
-        area=AREA,
         needs=(NODES,),
         find=_check_slow_twin,
         looks_at="The write latency of the guests' file systems against that on the other nodes, with --measure.",
@@ -60,7 +57,6 @@ RULES = (
     Rule(
         id="write-latency",
         severity=NOTE,
-        area=AREA,
         needs=(NODES,),
         find=_show_write_latency,
         looks_at="The write latency itself, with --measure.",
