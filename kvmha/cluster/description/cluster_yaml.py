@@ -51,6 +51,11 @@ class DescriptionError(UserError):
         super().__init__("\n".join(f"{source}:{mistake}" for mistake in self.mistakes))
 
 
+def text_error(source: str, message: str, line: int = 1) -> DescriptionError:
+    """Return the error for a mistake that is in no field."""
+    return DescriptionError(source, [Mistake(line=line, place="", message=message)])
+
+
 class PlacedDevice(Record):
     """A fence device as a resource: its id, the node that it powers off, and when it is tried."""
 
@@ -128,7 +133,7 @@ def read_text(host: Host, path: str) -> str:
         raise UserError(about(path, f"cannot read: {error.strerror} (expected the path of a cluster.yaml)")) from error
     except OSError as error:
         if error.errno == errno.EILSEQ:
-            raise DescriptionError(path, [Mistake(line=1, place="", message=str(error.strerror))]) from None
+            raise text_error(path, str(error.strerror)) from None
         raise UserError(about(path, f"cannot read: {error.strerror}")) from error
 
 
@@ -163,14 +168,12 @@ def parse(
 def parse_yaml(text: str, source: str, read_nodes: Callable[[yaml.Node | None], T], *, was_parsed: bool = False) -> T:
     """Return what ``read_nodes`` makes of a text; its root is None if that is empty. Raises DescriptionError."""
     if REPLACEMENT_CHARACTER in text:
-        problem = "not UTF-8 (save the file in that encoding)"
-        raise DescriptionError(
-            source, [Mistake(line=_line_number(text, text.index(REPLACEMENT_CHARACTER)), place="", message=problem)]
-        )
+        line = _line_number(text, text.index(REPLACEMENT_CHARACTER))
+        raise text_error(source, "not UTF-8 (save the file in that encoding)", line)
     foreign = NO_BREAK_SPACE.search(text)
     if foreign:
         problem = "no-break space (U+00A0), which YAML does not take for a space (type an ordinary one)"
-        raise DescriptionError(source, [Mistake(line=_line_number(text, foreign.end()), place="", message=problem)])
+        raise text_error(source, problem, _line_number(text, foreign.end()))
     try:
         root = _compose_quickly(text) if was_parsed else None
         return read_nodes(root or yaml.compose(text, Loader=yaml.SafeLoader))
@@ -178,10 +181,9 @@ def parse_yaml(text: str, source: str, read_nodes: Callable[[yaml.Node | None], 
         raise DescriptionError(source, [_yaml_mistake(text, error)]) from error
     except TooManyValues:
         problem = f"more than {MOST_VALUES:,} values once aliases (*) are followed (write the values without aliases)"
-        raise DescriptionError(source, [Mistake(line=1, place="", message=problem)]) from None
+        raise text_error(source, problem) from None
     except RecursionError:
-        problem = "groups or lists nested without end"
-        raise DescriptionError(source, [Mistake(line=1, place="", message=problem)]) from None
+        raise text_error(source, "groups or lists nested without end") from None
 
 
 def _compose_quickly(text: str) -> yaml.Node | None:
@@ -203,23 +205,18 @@ def _read_nodes(
 ) -> ClusterDescription:
     if root is None:
         names = ", ".join(field.name for field in CLUSTER if field.required)
-        empty = Mistake(line=1, place="", message=f"empty (expected at least the fields {names})")
-        raise DescriptionError(source, [empty])
+        raise text_error(source, f"empty (expected at least the fields {names})")
     values = reader.group(root, CLUSTER, "")
     disks = []
     if find_disks is not None and values.get("cluster") and values.get("pools"):
         disks = list(find_disks(values["cluster"]))
-        for place, problem in pool_resources.fill_in(values, disks):
-            reader.report(place, problem)
+        reader.report_all(pool_resources.fill_in(values, disks))
     if find_definition:
-        for place, problem in guest_sizes.fill_in(values, find_definition, reader.is_given):
-            reader.report(place, problem)
+        reader.report_all(guest_sizes.fill_in(values, find_definition, reader.is_given))
     pool_resources.keep_leaving(values, disks)
-    for place, problem in validation.find_errors(values):
-        reader.report(place, problem)
+    reader.report_all(validation.find_errors(values))
     if not reader.is_applied:
-        for place, problem in misleading_values.find_errors(values):
-            reader.report(place, problem)
+        reader.report_all(misleading_values.find_errors(values))
     if needs_secrets:
         reader.report_hidden()
     if reader.mistakes:

@@ -5,8 +5,9 @@ Each function returns commands as argument lists, or None if this module has non
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 
+from kvmha.cluster.description.creation_commands import format_expressions, format_pairs
 from kvmha.tools.pacemaker.cib.editor import OPERATION_ATTRIBUTES
 from kvmha.tools.pacemaker.cib.records import Alert, Colocation, FencingLevel, Location, Order, Resource, Ticket
 from kvmha.tools.pacemaker.crmsh import PROGRAM
@@ -40,28 +41,23 @@ def operation_defaults(values: Mapping[str, str | None]) -> list[Argv]:
 
 def node(name: str, attributes: Mapping[str, str | None], utilization: Mapping[str, str | None]) -> list[Argv]:
     """Return the commands that set what the configuration says of a node."""
-    argvs: list[Argv] = []
-    for command, values in (("attribute", attributes), ("utilization", utilization)):
-        for key, value in values.items():
-            rest = ("delete", key) if value is None else ("set", key, value)
-            argvs.append((PROGRAM, "node", command, name, *rest))
-    return argvs
+    return _change_values("node", name, {"attribute": attributes, "utilization": utilization})
 
 
 def create(resource: Resource, parent: Resource | None = None) -> list[Argv]:
     """Return the commands that create a primitive, in a group or as a clone if ``parent`` is one."""
     argv = [*CONFIGURE, "primitive", resource.id, resource.agent]
-    argv += ["params", *_pairs(resource.params)] if resource.params else []
+    argv += ["params", *format_pairs(resource.params)] if resource.params else []
     for op in resource.operations:
         own = {"interval": op.interval, "timeout": op.timeout, "role": op.role, "on-fail": op.on_fail}
         options = {key: value for key, value in {**own, "enabled": op.enabled, **op.options}.items() if value}
         params = {key: options.pop(key) for key in [*options] if key not in OPERATION_ATTRIBUTES}
-        argv += ["op", op.name, *_pairs(options), *(["op_params", *_pairs(params)] if params else [])]
-    argv += ["meta", *_pairs(resource.meta)] if resource.meta else []
-    argv += ["utilization", *_pairs(resource.utilization)] if resource.utilization else []
+        argv += ["op", op.name, *format_pairs(options), *(["op_params", *format_pairs(params)] if params else [])]
+    argv += ["meta", *format_pairs(resource.meta)] if resource.meta else []
+    argv += ["utilization", *format_pairs(resource.utilization)] if resource.utilization else []
     argvs = [tuple(argv)]
     if parent is not None and parent.kind == "clone":
-        meta = ("meta", *_pairs(parent.meta)) if parent.meta else ()
+        meta = ("meta", *format_pairs(parent.meta)) if parent.meta else ()
         argvs.append((*CONFIGURE, "clone", parent.id, resource.id, *meta))
     elif parent is not None:
         argvs.append((*CONFIGURE, "modgroup", parent.id, "add", resource.id))
@@ -77,12 +73,16 @@ def update(
     is_fence_device: bool,
 ) -> list[Argv]:
     """Return the commands that change a resource."""
-    argvs: list[Argv] = []
-    for command, values in (("param", params), ("meta", meta), ("utilization", utilization)):
-        for key, value in values.items():
-            rest = ("delete", key) if value is None else ("set", key, value)
-            argvs.append((PROGRAM, "resource", command, resource, *rest))
-    return argvs
+    return _change_values("resource", resource, {"param": params, "meta": meta, "utilization": utilization})
+
+
+def _change_values(level: str, name: str, by_command: Mapping[str, Mapping[str, str | None]]) -> list[Argv]:
+    """Return a command for each value of a node or a resource: it is set, or deleted if it is None."""
+    return [
+        (PROGRAM, level, command, name, *(("delete", key) if value is None else ("set", key, value)))
+        for command, values in by_command.items()
+        for key, value in values.items()
+    ]
 
 
 def operation(
@@ -121,15 +121,9 @@ def location(constraint: Location) -> list[Argv] | None:
     for rule in constraint.rules:
         arguments += ["rule"] + ([f"$role={rule.role}"] if rule.role else [])
         arguments.append(f"{rule.score or rule.score_attribute}:")
-        for number, expression in enumerate(rule.expressions):
-            attributes = getattr(expression, "attributes", None)
-            if attributes is None or expression.kind != "expression":  # type: ignore[union-attr]
-                return None
-            operation = attributes.get("operation", "")
-            attribute = attributes.get("attribute", "")
-            unary = operation in ("defined", "not_defined")
-            text = (operation, attribute) if unary else (attribute, operation, attributes.get("value", ""))
-            arguments += ([rule.join] if number else []) + list(text)
+        if (condition := format_expressions(rule)) is None:
+            return None
+        arguments += condition
     return [(*CONFIGURE, "location", constraint.id, constraint.resource, *arguments)]
 
 
@@ -137,8 +131,8 @@ def colocation(constraint: Colocation) -> list[Argv] | None:
     """Return the commands that make this constraint, None where this module has none."""
     if constraint.sets or constraint.influence:
         return None
-    first = f"{constraint.resource}:{constraint.role}" if constraint.role else constraint.resource
-    second = f"{constraint.with_resource}:{constraint.with_role}" if constraint.with_role else constraint.with_resource
+    first = _qualify(constraint.resource, constraint.role)
+    second = _qualify(constraint.with_resource, constraint.with_role)
     more = [f"node-attribute={constraint.node_attribute}"] if constraint.node_attribute else []
     return [(*CONFIGURE, "colocation", constraint.id, f"{constraint.score or '0'}:", first, second, *more)]
 
@@ -148,10 +142,10 @@ def order(constraint: Order) -> list[Argv] | None:
     if any(group.sequential != "false" or group.require_all for group in constraint.sets):
         return None
     actions = ((constraint.first, constraint.first_action), (constraint.then, constraint.then_action))
-    operands = [_with_action(name, action) for name, action in actions if name]
+    operands = [_qualify(name, action) for name, action in actions if name]
     for group in constraint.sets:
         # In parentheses they do not wait for one another.
-        operands += ["(", *(_with_action(name, group.action) for name in group.resources), ")"]
+        operands += ["(", *(_qualify(name, group.action) for name in group.resources), ")"]
     more = [f"symmetrical={constraint.symmetrical}"] if constraint.symmetrical else []
     more += [f"require-all={constraint.require_all}"] if constraint.require_all else []
     return [
@@ -159,15 +153,15 @@ def order(constraint: Order) -> list[Argv] | None:
     ]
 
 
-def _with_action(name: str, action: str) -> str:
-    return f"{name}:{action}" if action else name
+def _qualify(name: str, role_or_action: str) -> str:
+    return f"{name}:{role_or_action}" if role_or_action else name
 
 
 def ticket(constraint: Ticket) -> list[Argv] | None:
     """Return the commands that make this constraint, None where this module has none."""
     if constraint.sets:
         return None
-    resource = f"{constraint.resource}:{constraint.role}" if constraint.role else constraint.resource
+    resource = _qualify(constraint.resource, constraint.role)
     more = [f"loss-policy={constraint.loss_policy}"] if constraint.loss_policy else []
     return [(*CONFIGURE, "rsc_ticket", constraint.id, f"{constraint.ticket}:", resource, *more)]
 
@@ -190,12 +184,12 @@ def delete_level(target: str, index: str) -> list[Argv] | None:
 def alert(each: Alert) -> list[Argv] | None:
     """Return the commands that make an alert."""
     argv = [*CONFIGURE, "alert", each.id, each.path]
-    argv += ["attributes", *_pairs(each.params)] if each.params else []
-    argv += ["meta", *_pairs(each.meta)] if each.meta else []
+    argv += ["attributes", *format_pairs(each.params)] if each.params else []
+    argv += ["meta", *format_pairs(each.meta)] if each.meta else []
     argv += ["select", *each.events] if each.events else []
     for recipient in each.recipients:
-        more = ["attributes", *_pairs(recipient.params)] if recipient.params else []
-        more += ["meta", *_pairs(recipient.meta)] if recipient.meta else []
+        more = ["attributes", *format_pairs(recipient.params)] if recipient.params else []
+        more += ["meta", *format_pairs(recipient.meta)] if recipient.meta else []
         argv += ["to", "{", recipient.value, *more, "}"]
     return [tuple(argv)]
 
@@ -209,14 +203,10 @@ def _attributes(command: str, section: str, values: Mapping[str, str | None]) ->
     argvs: list[Argv] = []
     new_values = {key: value for key, value in values.items() if value is not None}
     if new_values:
-        argvs.append((*CONFIGURE, command, *_pairs(new_values)))
+        argvs.append((*CONFIGURE, command, *format_pairs(new_values)))
     argvs += [
         ("crm_attribute", "--type", section, "--name", key, "--delete")
         for key, value in values.items()
         if value is None
     ]
     return argvs
-
-
-def _pairs(values: Mapping[str, str]) -> Sequence[str]:
-    return [f"{name}={value}" for name, value in values.items()]

@@ -5,10 +5,9 @@ Earlier releases took them, so only a text that is yet to be applied is refused 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Any
 
-Errors = Iterator[tuple[str, str]]
+from kvmha.cluster.description.validation import Errors, list_groups
 
 
 def find_errors(values: dict[str, Any]) -> Errors:
@@ -17,20 +16,16 @@ def find_errors(values: dict[str, Any]) -> Errors:
         yield from rule(values)
 
 
-def _list_groups(values: dict[str, Any], name: str) -> Iterator[tuple[str, dict[str, Any]]]:
-    return ((f"{name}[{number}]", group) for number, group in enumerate(values.get(name) or ()))
-
-
 def _room_errors(values: dict[str, Any]) -> Errors:
     spelled: dict[str, str] = {}
-    for place, node in _list_groups(values, "nodes"):
+    for place, node in list_groups(values, "nodes"):
         room = node.get("room") or ""
         if (first := spelled.setdefault(room.lower(), room)) != room:
             yield f"{place}.room", f"{room} would be another server room than {first} (spell both alike)"
 
 
 def _user_errors(values: dict[str, Any]) -> Errors:
-    for place, pool in _list_groups(values, "pools"):
+    for place, pool in list_groups(values, "pools"):
         if (user := pool.get("user") or "").startswith("client."):
             yield f"{place}.user", f"Ceph would look for client.{user} (expected {user.removeprefix('client.')})"
 
@@ -39,7 +34,7 @@ def _site_host_errors(values: dict[str, Any]) -> Errors:
     """n1.lyon.example is another host than n1; a name without a domain is looked up in this site's."""
     own = {
         word.lower(): node["name"]
-        for _place, node in _list_groups(values, "nodes")
+        for _place, node in list_groups(values, "nodes")
         if node.get("name")
         for word in (
             node["name"],

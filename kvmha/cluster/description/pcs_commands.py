@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
+from kvmha.cluster.description.creation_commands import format_expressions, format_pairs
 from kvmha.tools.pacemaker.cib.records import (
     Alert,
     Colocation,
@@ -62,23 +63,23 @@ def create(resource: Resource, parent: Resource | None = None) -> list[Argv]:
     kind, _, name = resource.agent.rpartition(":")
     is_device = kind == "stonith"
     argv = [PROGRAM, "stonith" if is_device else "resource", "create", resource.id]
-    argv += [name if is_device else resource.agent, *_pairs(resource.params)]
+    argv += [name if is_device else resource.agent, *format_pairs(resource.params)]
     for op in resource.operations:
         interval = op.interval if parse_interval_ms(op.interval) else ""
         own = {"interval": interval, "timeout": op.timeout, "role": op.role, "on-fail": op.on_fail}
-        options = {key: value for key, value in {**own, "enabled": op.enabled, **op.options}.items() if value}
-        argv += ["op", op.name, *_pairs(options)]
+        options = _given({**own, "enabled": op.enabled, **op.options})
+        argv += ["op", op.name, *format_pairs(options)]
     if resource.meta:
-        argv += ["meta", *_pairs(resource.meta)]
+        argv += ["meta", *format_pairs(resource.meta)]
     if parent is not None and parent.kind == "clone":
-        argv += ["clone", parent.id, *_pairs(parent.meta)]
+        argv += ["clone", parent.id, *format_pairs(parent.meta)]
     elif parent is not None:
         argv += ["--group", parent.id]
     # pcs would add the operations that the agent advertises and nobody asked for.
     argv += [] if is_device else ["--no-default-ops"]
     argvs = [tuple(argv)]
     if resource.utilization:
-        argvs.append((PROGRAM, "resource", "utilization", resource.id, *_pairs(resource.utilization)))
+        argvs.append((PROGRAM, "resource", "utilization", resource.id, *format_pairs(resource.utilization)))
     return argvs
 
 
@@ -153,16 +154,9 @@ def location(constraint: Location) -> list[Argv] | None:
         arguments = [f"id={rule.id}", f"constraint-id={constraint.id}"]
         arguments += [f"role={rule.role}"] if rule.role else []
         arguments += [f"score={rule.score}"] if rule.score else [f"score-attribute={rule.score_attribute}"]
-        for number, expression in enumerate(rule.expressions):
-            attributes = getattr(expression, "attributes", None)
-            if attributes is None or expression.kind != "expression":  # type: ignore[union-attr]
-                return None
-            operation = attributes.get("operation", "")
-            attribute = attributes.get("attribute", "")
-            unary = operation in ("defined", "not_defined")
-            text = (operation, attribute) if unary else (attribute, operation, attributes.get("value", ""))
-            arguments += (["and"] if number else []) + list(text)
-        argvs.append((PROGRAM, "constraint", "location", subject, "rule", *arguments))
+        if (condition := format_expressions(rule)) is None:
+            return None
+        argvs.append((PROGRAM, "constraint", "location", subject, "rule", *arguments, *condition))
     return argvs or None
 
 
@@ -170,14 +164,8 @@ def colocation(constraint: Colocation) -> list[Argv] | None:
     """Return the commands that make this constraint, None where pcs has none."""
     if constraint.sets:
         return None
-    first, second = (role for role in (constraint.role, constraint.with_role))
-    arguments = [
-        *filter(None, (first,)),
-        constraint.resource,
-        "with",
-        *filter(None, (second,)),
-        constraint.with_resource,
-    ]
+    role, with_role = ([each] if each else [] for each in (constraint.role, constraint.with_role))
+    arguments = [*role, constraint.resource, "with", *with_role, constraint.with_resource]
     options = [f"id={constraint.id}"] + ([f"influence={constraint.influence}"] if constraint.influence else [])
     options += [f"node-attribute={constraint.node_attribute}"] if constraint.node_attribute else []
     return [(PROGRAM, "constraint", "colocation", "add", *arguments, *_score(constraint.score or "0"), *options)]
@@ -195,7 +183,7 @@ def order(constraint: Order) -> list[Argv] | None:
     if constraint.sets:
         sets = [argument for group in constraint.sets for argument in _set(group)]
         options = {"kind": constraint.kind, "symmetrical": constraint.symmetrical, "id": constraint.id}
-        return [(PROGRAM, "constraint", "order", *sets, "setoptions", *_pairs(_given(options)))]
+        return [(PROGRAM, "constraint", "order", *sets, "setoptions", *format_pairs(_given(options)))]
     arguments = [
         constraint.first_action or "start",
         constraint.first,
@@ -208,7 +196,7 @@ def order(constraint: Order) -> list[Argv] | None:
         "symmetrical": constraint.symmetrical,
         "require-all": constraint.require_all,
     }
-    return [(PROGRAM, "constraint", "order", *arguments, constraint.then, *_pairs(_given(options)))]
+    return [(PROGRAM, "constraint", "order", *arguments, constraint.then, *format_pairs(_given(options)))]
 
 
 def _set(group: ResourceSet) -> Sequence[str]:
@@ -218,7 +206,7 @@ def _set(group: ResourceSet) -> Sequence[str]:
         "sequential": group.sequential,
         "require-all": group.require_all,
     }
-    return ("set", *group.resources, *_pairs(_given(options)))
+    return ("set", *group.resources, *format_pairs(_given(options)))
 
 
 def _given(options: Mapping[str, str]) -> dict[str, str]:
@@ -230,10 +218,18 @@ def ticket(constraint: Ticket) -> list[Argv] | None:
     if constraint.sets:
         return None
     options = {"loss-policy": constraint.loss_policy, "id": constraint.id}
-    filled_options = {name: value for name, value in options.items() if value}
     role = [constraint.role] if constraint.role else []
     return [
-        (PROGRAM, "constraint", "ticket", "add", constraint.ticket, *role, constraint.resource, *_pairs(filled_options))
+        (
+            PROGRAM,
+            "constraint",
+            "ticket",
+            "add",
+            constraint.ticket,
+            *role,
+            constraint.resource,
+            *format_pairs(_given(options)),
+        )
     ]
 
 
@@ -260,23 +256,19 @@ def alert(each: Alert) -> list[Argv] | None:
     if each.events:
         return None
     argv = [PROGRAM, "alert", "create", f"path={each.path}", f"id={each.id}"]
-    argv += ["options", *_pairs(each.params)] if each.params else []
-    argv += ["meta", *_pairs(each.meta)] if each.meta else []
+    argv += ["options", *format_pairs(each.params)] if each.params else []
+    argv += ["meta", *format_pairs(each.meta)] if each.meta else []
     argvs = [tuple(argv)]
     for recipient in each.recipients:
         line = [PROGRAM, "alert", "recipient", "add", each.id, f"value={recipient.value}", f"id={recipient.id}"]
-        line += ["options", *_pairs(recipient.params)] if recipient.params else []
-        argvs.append((*line, *(("meta", *_pairs(recipient.meta)) if recipient.meta else ())))
+        line += ["options", *format_pairs(recipient.params)] if recipient.params else []
+        argvs.append((*line, *(("meta", *format_pairs(recipient.meta)) if recipient.meta else ())))
     return argvs
 
 
 def delete_alert(name: str) -> list[Argv]:
     """Return the commands that remove an alert."""
     return [(PROGRAM, "alert", "delete", name)]
-
-
-def _pairs(values: Mapping[str, str]) -> Sequence[str]:
-    return [f"{name}={value}" for name, value in values.items()]
 
 
 def _settings(values: Mapping[str, str | None]) -> Sequence[str]:

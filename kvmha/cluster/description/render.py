@@ -80,7 +80,7 @@ def render_drbd(description: ClusterDescription) -> str:
 
 def render_order(description: ClusterDescription, order: Order) -> str:
     """Return a CIB with one order of resource sets, and nothing else."""
-    return _render_parts(description, configuration.build_order(order))
+    return _render_parts(description, Configuration(precedence=order))
 
 
 def _render_parts(description: ClusterDescription, configured: Configuration) -> str:

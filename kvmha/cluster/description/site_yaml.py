@@ -7,7 +7,7 @@ import yaml
 from kvmha.cluster.description import cluster_yaml, parsers, site_validation
 from kvmha.cluster.description.fields import CLUSTER, Backup
 from kvmha.cluster.description.fields.site import CLUSTER_NAME
-from kvmha.cluster.description.yaml_reader import Field, Mistake, Reader, build_record
+from kvmha.cluster.description.yaml_reader import Field, Reader, build_record
 from kvmha.host import Host
 from kvmha.policy.sites.site import SiteSettings
 from kvmha.record import Record
@@ -33,11 +33,9 @@ def read(host: Host, path: str = SITE_YAML.path) -> MachineDescription:
     def read_nodes(root: yaml.Node | None) -> MachineDescription:
         reader = Reader(keeps_all=True)
         if root is None:
-            empty = Mistake(line=1, place="", message="empty (expected the fields name, backup and site)")
-            raise cluster_yaml.DescriptionError(path, [empty])
+            raise cluster_yaml.text_error(path, "empty (expected the fields name, backup and site)")
         values = reader.group(root, FIELDS, "")
-        for place, problem in site_validation.find_machine_errors(values):
-            reader.report(place, problem)
+        reader.report_all(site_validation.find_machine_errors(values))
         if reader.mistakes:
             raise cluster_yaml.DescriptionError(path, reader.mistakes)
         description: MachineDescription = build_record(values, FIELDS, MachineDescription)

@@ -50,7 +50,7 @@ def _group(values: Values, name: str) -> Values:
     return values.get(name) or {}
 
 
-def _groups(values: Values, name: str) -> Iterator[tuple[str, Values]]:
+def list_groups(values: Values, name: str) -> Iterator[tuple[str, Values]]:
     """Yield place and fields of each group in a list."""
     for number, item in enumerate(values.get(name) or ()):
         yield f"{name}[{number}]", item
@@ -122,7 +122,7 @@ def _missing_fencing_errors(values: Values) -> Errors:
     """Every node can be fenced: by a device of its own, or by sbd."""
     if values.get("sbd", {}) is not None:
         return
-    for place, node in _groups(values, "nodes"):
+    for place, node in list_groups(values, "nodes"):
         if node.get("fencing") == ():
             message = "missing (expected agent and options of the node's fence device, or a list of such)"
             yield f"{place}.fencing", message
@@ -199,7 +199,7 @@ def _timing_errors(values: Values) -> Errors:
 def _address_errors(values: Values) -> Errors:
     """An address belongs to one node, floating IP or site, and is in its network; a link-local one is on one link."""
     yield from _duplicates(_given_addresses(values), "address")
-    for place, item in _groups(values, "floating_ips"):
+    for place, item in list_groups(values, "floating_ips"):
         ip, zone = split_zone(item.get("ip") or "")
         if zone and item.get("nic") and zone != item["nic"]:
             yield f"{place}.ip", f"on another link than nic: {item['ip']} (expected {ip}%{item['nic']})"
@@ -211,16 +211,16 @@ def _address_errors(values: Values) -> Errors:
 
 
 def _given_addresses(values: Values) -> Iterator[tuple[str, str | None]]:
-    for place, node in _groups(values, "nodes"):
+    for place, node in list_groups(values, "nodes"):
         for link, address in _entries(node, "addresses"):
             yield f"{place}.addresses[{link}]", address
         if node.get("migration_address") not in (node.get("addresses") or ()):
             yield f"{place}.migration_address", node.get("migration_address")
-    for place, item in _groups(values, "floating_ips"):
+    for place, item in list_groups(values, "floating_ips"):
         if item.get("ip"):
             yield f"{place}.ip", normalize_address(item["ip"], item.get("nic") or "")
     booth = _group(values, "booth")
-    for place, site in _groups(booth, "sites"):
+    for place, site in list_groups(booth, "sites"):
         yield f"booth.{place}.address", site.get("address")
     for number, address in _entries(booth, "arbitrators"):
         yield f"booth.arbitrators[{number}]", address
@@ -241,13 +241,15 @@ def _prefix_errors(place: str, ip: str | None, length: int | None) -> Errors:
 
 def _name_errors(values: Values) -> Errors:
     """No two nodes, and no two resources, have one name; the fence devices are resources as well."""
-    nodes = ((f"{place}.name", (node.get("name") or "").lower() or None) for place, node in _groups(values, "nodes"))
+    nodes = (
+        (f"{place}.name", (node.get("name") or "").lower() or None) for place, node in list_groups(values, "nodes")
+    )
     yield from _duplicates(nodes, "name")
     yield from _duplicates(_given_names(values), "name", taken=dict(_generated_ids(values)))
 
 
 def _generated_ids(values: Values) -> Iterator[tuple[str, str]]:
-    for _, node in _groups(values, "nodes"):
+    for _, node in list_groups(values, "nodes"):
         for number, device in enumerate(node.get("fencing") or ()):
             if node.get("name") and not device.get("name"):
                 nth = f" (number {number + 1})" if number else ""
@@ -262,22 +264,22 @@ def _generated_ids(values: Values) -> Iterator[tuple[str, str]]:
 
 
 def _given_names(values: Values) -> Iterator[tuple[str, str | None]]:
-    for place, node in _groups(values, "nodes"):
+    for place, node in list_groups(values, "nodes"):
         for number, device in enumerate(node.get("fencing") or ()):
             yield f"{place}.fencing[{number}].name", device.get("name")
     for kind in (*PLACED, "alerts"):
-        for place, item in _groups(values, kind):
+        for place, item in list_groups(values, kind):
             yield f"{place}.name", item.get("name")
 
 
 def _drbd_identity_errors(values: Values) -> Errors:
     """DRBD resources have names, devices, ports and disks of their own; pools too."""
     for field, noun in (("name", "name"), ("minor", "number"), ("port", "port"), ("disk", "disk")):
-        used = ((f"{place}.{field}", item.get(field)) for place, item in _groups(values, "drbd"))
+        used = ((f"{place}.{field}", item.get(field)) for place, item in list_groups(values, "drbd"))
         yield from _duplicates(used, noun)
     for field, noun in (("name", "name"), ("drbd", "thin pool"), ("folder", "folder"), ("rbd", "pool of Ceph")):
         yield from _duplicates(
-            ((f"{place}.{field}", pool.get(field)) for place, pool in _groups(values, "pools")), noun
+            ((f"{place}.{field}", pool.get(field)) for place, pool in list_groups(values, "pools")), noun
         )
 
 
@@ -289,7 +291,7 @@ def _reference_errors(values: Values) -> Errors:
     nodes, guests, disks = (_names(values, kind) for kind in ("nodes", "guests", "drbd"))
     tickets = _names(_group(values, "booth"), "tickets")
     for kind in PLACED:
-        for place, item in _groups(values, kind):
+        for place, item in list_groups(values, kind):
             for field, existing, noun in (
                 ("prefers", nodes, "node"),
                 ("follows", guests, "guest"),
@@ -311,7 +313,7 @@ def _reference_errors(values: Values) -> Errors:
         ("pools", "diskless", nodes, "node"),
     ]
     for kind, field, existing, noun in lists:
-        for place, item in _groups(values, kind):
+        for place, item in list_groups(values, kind):
             for number, value in _entries(item, field):
                 if value not in existing:
                     yield f"{place}.{field}[{number}]", _unknown(value, noun, existing)
@@ -320,15 +322,15 @@ def _reference_errors(values: Values) -> Errors:
 def _placement_errors(values: Values) -> Errors:
     """A resource prefers a node that it may run on, or follows a guest; a guest is kept apart from other guests."""
     for kind in PLACED:
-        for place, item in _groups(values, kind):
+        for place, item in list_groups(values, kind):
             prefers = item.get("prefers")
             allowed = item.get("nodes") or ()
             if prefers is not None and item.get("follows") is not None:
                 yield f"{place}.follows", "given together with prefers (expected only one of the two)"
             if prefers is not None and allowed and prefers not in allowed:
                 yield f"{place}.prefers", f"not among its nodes: {prefers} (nodes: {', '.join(filter(None, allowed))})"
-    after = {guest.get("name", ""): guest.get("after") or () for _, guest in _groups(values, "guests")}
-    for place, guest in _groups(values, "guests"):
+    after = {guest.get("name", ""): guest.get("after") or () for _, guest in list_groups(values, "guests")}
+    for place, guest in list_groups(values, "guests"):
         if guest.get("name") and len(circle := find_circle(after, guest["name"])) > 2:
             yield f"{place}.after", f"a circular order: {' after '.join(circle)} (one of them has to start first)"
         for field in ("apart_from", "never_with", "after"):
@@ -345,10 +347,10 @@ def _drbd_errors(values: Values) -> Errors:
     links = [len(node["addresses"]) for node in values.get("nodes") or () if node.get("addresses")]
     version = replication.get("version")
     link = replication.get("link")
-    pools = [(place, pool) for place, pool in _groups(values, "pools") if pool.get("drbd")]
+    pools = [(place, pool) for place, pool in list_groups(values, "pools") if pool.get("drbd")]
     if (values.get("drbd") or pools) and links and link is not None and link >= min(links):
         yield "replication.link", f"no such link: {link} (expected a number from 0 to {min(links) - 1})"
-    for place, item in (*_groups(values, "drbd"), *pools):
+    for place, item in (*list_groups(values, "drbd"), *pools):
         replicas = item.get("nodes") or values.get("nodes") or ()
         for number, node in _entries(item, "diskless"):
             if node in (item.get("nodes") or ()):
@@ -364,8 +366,10 @@ def _drbd_errors(values: Values) -> Errors:
 
 def _disk_errors(values: Values) -> Errors:
     """A disk belongs to one guest, which runs only where a replica is."""
-    nodes_by_disk = {item["name"]: item.get("nodes") or () for _, item in _groups(values, "drbd") if item.get("name")}
-    guests = [*_groups(values, "guests")]
+    nodes_by_disk = {
+        item["name"]: item.get("nodes") or () for _, item in list_groups(values, "drbd") if item.get("name")
+    }
+    guests = [*list_groups(values, "guests")]
     used = ((f"{place}.disks[{n}]", disk) for place, guest in guests for n, disk in _entries(guest, "disks"))
     yield from _duplicates(used, "disk")
     for place, guest in guests:
@@ -380,14 +384,14 @@ def _disk_errors(values: Values) -> Errors:
 def _guest_errors(values: Values) -> Errors:
     """A guest fits on a node that it may run on; what a field says is not said by an option as well."""
     for field, unit in (("memory", " MiB"), ("vcpu", " virtual CPUs")):
-        capacity = {node.get("name"): node.get(field) for _, node in _groups(values, "nodes")}
-        for place, guest in _groups(values, "guests"):
+        capacity = {node.get("name"): node.get(field) for _, node in list_groups(values, "nodes")}
+        for place, guest in list_groups(values, "guests"):
             allowed = [capacity.get(node) for node in guest.get("nodes") or capacity if node is not None]
             sizes = [size for size in allowed if size is not None]
             wanted = guest.get(field)
             if wanted is not None and sizes and len(sizes) == len(allowed) and wanted > max(sizes):
                 yield f"{place}.{field}", f"too large for every node: {wanted} (expected at most {max(sizes)}{unit})"
-    for place, guest in _groups(values, "guests"):
+    for place, guest in list_groups(values, "guests"):
         for field, option in (
             ("downtime_limit", "migration_downtime"),
             ("service", "monitor_scripts"),
@@ -417,9 +421,9 @@ def _booth_errors(values: Values) -> Errors:
         count = f"{len(booth['sites'])} sites and {len(booth['arbitrators'])} arbitrators"
         yield "booth.sites", f"{count} (expected an odd number together, so that one part of a split has the majority)"
     for kind in ("sites", "tickets"):
-        used = ((f"booth.{place}.name", item.get("name")) for place, item in _groups(booth, kind))
+        used = ((f"booth.{place}.name", item.get("name")) for place, item in list_groups(booth, kind))
         yield from _duplicates(used, "name")
-    for place, ticket in _groups(booth, "tickets"):
+    for place, ticket in list_groups(booth, "tickets"):
         if not {"expire", "timeout", "retries"} <= ticket.keys():
             continue
         # boothd(8): timeout * (retries + 1) has to be less than half of expire, after which a ticket is renewed.
@@ -435,7 +439,7 @@ def _backup_errors(values: Values) -> Errors:
     if backup.get("offsite") and backup["offsite"] == backup.get("repository"):
         yield "backup.offsite", "the same as repository (expected another place)"
     if values.get("backup", {}) is None:
-        for place, guest in _groups(values, "guests"):
+        for place, guest in list_groups(values, "guests"):
             if guest.get("backup") is not None:
                 yield f"{place}.backup", "no backups are made (expected the section backup with a repository)"
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import yaml
@@ -108,6 +108,16 @@ def flag_field(name: str, help: str, **more: Any) -> Field:
     return Field(name=name, shape="flag", help=help, expects="yes or no, without quotes", **more)
 
 
+def path_field(name: str, help: str, **more: Any) -> Field:
+    """Return a field for an absolute path."""
+    return Field(name=name, parse=parsers.absolute_path, help=help, expects="an absolute path", **more)
+
+
+def names_field(name: str, nouns: str, parse: Callable[[str], str], help: str) -> Field:
+    """Return a field for a list of names, which is empty by default; ``nouns`` are what they name."""
+    return Field(name=name, shape="values", parse=parse, default=(), help=help, expects=f"a list of names of {nouns}")
+
+
 class Mistake(Record):
     """One mistake: its line, its place, and the message."""
 
@@ -150,6 +160,11 @@ class Reader:
                 place = single_group + place[len(single_group) + len("[0]") :]
         self.mistakes.append(Mistake(line=self._line(place), place=place, message=message))
 
+    def report_all(self, errors: Iterable[tuple[str, str]]) -> None:
+        """Add a mistake for each place and message."""
+        for place, message in errors:
+            self.report(place, message)
+
     def report_hidden(self) -> None:
         """Add a mistake for each value that was copied from where kvmha had hidden it."""
         for place, node in {**self.secrets, **self.addresses}.items():
@@ -186,10 +201,8 @@ class Reader:
             elif field.required:
                 self._lines[inside] = self._lines[place]
                 self.report(inside, f"missing (expected {field.expects})")
-            elif field.shape == "fields" and not field.optional:
-                values[field.name] = defaults(field.inner)
             else:
-                values[field.name] = field.default
+                values |= defaults((field,))
         return values
 
     def _fields_in(self, node: yaml.MappingNode, place: str, names: list[str] | None = None) -> dict[str, yaml.Node]:
@@ -402,11 +415,10 @@ def _typed_text(node: yaml.Node) -> str:
 
 def _parse_flag(node: yaml.Node) -> bool:
     """Return a boolean of YAML. Raises ValueError for anything else."""
-    if not isinstance(node, yaml.ScalarNode) or node.tag == NULL:
-        raise ValueError(_describe_node(node))
+    text = _scalar_text(node)
     if node.tag != BOOL:
-        raise ValueError(f'not valid: "{_shorten(node.value)}"')
-    return node.value.lower() in TRUE_WORDS
+        raise ValueError(f'not valid: "{_shorten(text)}"')
+    return text.lower() in TRUE_WORDS
 
 
 def _describe_node(node: yaml.Node) -> str:

@@ -13,7 +13,7 @@ from kvmha.cluster.description.configuration.parts import Configuration, Part
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.description.node_offers import node_attributes
 from kvmha.policy.placement import COUNTING_STRATEGIES
-from kvmha.tools.pacemaker.cib import Alert, Node, Order, Recipient, ResourceSet
+from kvmha.tools.pacemaker.cib import Alert, Node, Order, Recipient
 
 GUESTS_BEFORE_DEVICES = "guests-before-fence-devices"
 """The constraint that starts guests before fence devices; the guests are its first set, the name with -1."""
@@ -62,18 +62,8 @@ def build_drbd(description: ClusterDescription) -> Configuration:
     return _only(resources.drbd_parts(description), description)
 
 
-def build_order(order: Order) -> Configuration:
-    """Return the configuration of one order alone."""
-    return Configuration(
-        properties=(), resource_defaults=(), nodes=(), parts=(), precedence=order, levels=(), alerts=()
-    )
-
-
 def _only(parts: Iterable[Part], description: ClusterDescription) -> Configuration:
-    longer = tuple(_with_longer_timeouts(part, description.timing.patience) for part in parts)
-    return Configuration(
-        properties=(), resource_defaults=(), nodes=(), parts=longer, precedence=None, levels=(), alerts=()
-    )
+    return Configuration(parts=tuple(_with_longer_timeouts(part, description.timing.patience) for part in parts))
 
 
 def guests_before_devices(description: ClusterDescription) -> Order | None:
@@ -86,12 +76,7 @@ def guests_before_devices(description: ClusterDescription) -> Order | None:
     if len(description.nodes) == 2 or not description.guests or not devices:
         return None
     guests = tuple(guest.name for guest in description.guests)
-    name = GUESTS_BEFORE_DEVICES
-    sets = (
-        ResourceSet(id=f"{name}-{number}", resources=resources, action="start", sequential="false")
-        for number, resources in enumerate((guests, devices), 1)
-    )
-    return Order(id=name, kind="Optional", symmetrical="false", sets=tuple(sets))
+    return resources.order_starts(GUESTS_BEFORE_DEVICES, guests, devices)
 
 
 def _with_longer_timeouts(part: Part, times: int) -> Part:

@@ -33,13 +33,13 @@ class Part(Record):
 class Configuration(Record):
     """Everything that goes into the CIB; each part refers only to parts before it."""
 
-    properties: tuple[Setting, ...]
-    resource_defaults: tuple[Setting, ...]
-    nodes: tuple[Node, ...]
-    parts: tuple[Part, ...]
-    precedence: Order | None
-    levels: tuple[FencingLevel, ...]
-    alerts: tuple[Alert, ...]
+    properties: tuple[Setting, ...] = ()
+    resource_defaults: tuple[Setting, ...] = ()
+    nodes: tuple[Node, ...] = ()
+    parts: tuple[Part, ...] = ()
+    precedence: Order | None = None
+    levels: tuple[FencingLevel, ...] = ()
+    alerts: tuple[Alert, ...] = ()
 
     @property
     def constraints(self) -> tuple[Constraint, ...]:

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING
 
 from kvmha import PROMOTION_SCORE_PREFIX
-from kvmha.cluster.description.configuration.parts import Part
+from kvmha.cluster.description.configuration.parts import Constraint, Part
 from kvmha.cluster.description.configuration.settings import (
     APART,
     MOST_STICKINESS_ON_DISKS,
@@ -39,10 +38,6 @@ from kvmha.tools.pacemaker.cib import (
     Ticket,
 )
 from kvmha.tools.pacemaker.cib.guest_order import order_id, stop_order_id
-
-if TYPE_CHECKING:
-    from kvmha.cluster.description.configuration.parts import Constraint
-
 
 AGENTS_BOOT_TIMEOUT_S = 300
 """The default of the parameter boot_timeout."""
@@ -130,7 +125,7 @@ def guest_parts(description: ClusterDescription) -> Iterator[Part]:
     """Yield the guests; what keeps two of them apart, or in order, comes with the later one."""
     declared: set[str] = set()
     waiting: list[tuple[str, Constraint]] = []
-    avoided = _count_avoided(description)
+    avoided = Counter(other for guest in description.guests for other in guest.apart_from)
     unlocked_first = unlocked_guests_first(description)
     for guest in description.guests:
         declared.add(guest.name)
@@ -164,11 +159,16 @@ def unlocked_guests_first(description: ClusterDescription) -> Order | None:
     others = tuple(guest.name for guest in description.guests if guest.name not in waiting)
     if not waiting or not others:
         return None
+    return order_starts(UNLOCKED_FIRST, others, waiting)
+
+
+def order_starts(name: str, first: tuple[str, ...], then: tuple[str, ...]) -> Order:
+    """Return an optional order of the starts of two sets; those in one set do not wait for each other."""
     sets = (
-        ResourceSet(id=f"{UNLOCKED_FIRST}-{number}", resources=guests, action="start", sequential="false")
-        for number, guests in enumerate((others, waiting), 1)
+        ResourceSet(id=f"{name}-{number}", resources=resources, action="start", sequential="false")
+        for number, resources in enumerate((first, then), 1)
     )
-    return Order(id=UNLOCKED_FIRST, kind="Optional", symmetrical="false", sets=tuple(sets))
+    return Order(id=name, kind="Optional", symmetrical="false", sets=tuple(sets))
 
 
 def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
@@ -303,11 +303,6 @@ def _held_disk_constraints(guest: str, disk: str) -> Iterator[Constraint]:
     )
     yield _start_order(f"{clone}-then-{guest}", first=clone, then=guest)
     yield from _replica_rules(guest, disk)
-
-
-def _count_avoided(description: ClusterDescription) -> dict[str, int]:
-    """Return, for guests that others are kept apart from, how many others there are."""
-    return Counter(other for guest in description.guests for other in guest.apart_from)
 
 
 def _base_score(guest: Guest, avoided: Mapping[str, int]) -> Iterator[Location]:

@@ -6,7 +6,7 @@ from typing import Any
 
 from kvmha.cluster.description import parsers
 from kvmha.cluster.description.fields.records import Retention
-from kvmha.cluster.description.yaml_reader import Field, flag_field, number_field
+from kvmha.cluster.description.yaml_reader import Field, flag_field, number_field, path_field
 from kvmha.store.files import BACKUP_KEY
 
 DURATION = "a number with its unit, such as 30m, 24h or 7d"
@@ -67,20 +67,16 @@ BACKUP = (
         help="A second repository at another place, which gets a copy of each backup.",
         expects=REPOSITORY,
     ),
-    Field(
-        name="password_file",
-        parse=parsers.absolute_path,
+    path_field(
+        "password_file",
         default=BACKUP_KEY.path,
         help="The file with the password of the repositories, the same on every node, and readable by root alone. "
         "Without it no backup can be read: keep a copy outside of the cluster.",
-        expects="an absolute path",
     ),
-    Field(
-        name="environment_file",
-        parse=parsers.absolute_path,
+    path_field(
+        "environment_file",
         help="A file on every node, readable by root alone, with the variables that restic needs for a repository, a "
         "line each, such as AWS_ACCESS_KEY_ID=...",
-        expects="an absolute path",
     ),
     duration_field("every", "15m", "31d", default="24h", help="How often each guest is backed up."),
     Field(

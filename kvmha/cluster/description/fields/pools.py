@@ -4,16 +4,11 @@ from __future__ import annotations
 
 from kvmha.cluster.description import parsers
 from kvmha.cluster.description.fields.keys import NODE_NAME
-from kvmha.cluster.description.yaml_reader import Field
+from kvmha.cluster.description.fields.resources import name_field
+from kvmha.cluster.description.yaml_reader import Field, names_field, path_field
 
 POOL = (
-    Field(
-        name="name",
-        parse=parsers.xml_id,
-        required=True,
-        help="The pool's name, as in pool=NAME.",
-        expects="a letter or _, then letters, digits, dots, _ and -",
-    ),
+    name_field("The pool's name, as in pool=NAME."),
     Field(
         name="drbd",
         parse=parsers.thin_pool,
@@ -27,27 +22,20 @@ POOL = (
         help="With drbd: the TCP ports of the replication, one for each disk.",
         expects="the first and the last port, such as 7800-7899",
     ),
-    Field(
-        name="nodes",
-        shape="values",
-        parse=parsers.host_name,
-        default=(),
+    names_field(
+        "nodes",
+        "nodes",
+        parsers.host_name,
         help="With drbd: the nodes with replicas. Default: all that are not diskless.",
-        expects="a list of names of nodes",
     ),
-    Field(
-        name="diskless",
-        shape="values",
-        parse=parsers.host_name,
-        default=(),
+    names_field(
+        "diskless",
+        "nodes",
+        parsers.host_name,
         help="With drbd: nodes without a disk that vote, so that two replicas have a majority. DRBD 9 only.",
-        expects="a list of names of nodes",
     ),
-    Field(
-        name="folder",
-        parse=parsers.absolute_path,
-        help="A folder that all nodes share, such as a mount of NFS or CephFS. Each disk is a qcow2 file.",
-        expects="an absolute path",
+    path_field(
+        "folder", help="A folder that all nodes share, such as a mount of NFS or CephFS. Each disk is a qcow2 file."
     ),
     Field(
         name="rbd",

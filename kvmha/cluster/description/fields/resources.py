@@ -5,11 +5,11 @@ from __future__ import annotations
 from kvmha.cluster.description import parsers
 from kvmha.cluster.description.fields.backup import GUEST_BACKUP
 from kvmha.cluster.description.fields.records import GuestBackup, Service, Site, Ticket
-from kvmha.cluster.description.yaml_reader import Field, choice_field, flag_field, number_field
+from kvmha.cluster.description.yaml_reader import Field, choice_field, flag_field, names_field, number_field, path_field
 
 
-def resource_name_field(help: str) -> Field:
-    """Return the field for a resource's name."""
+def name_field(help: str) -> Field:
+    """Return the field for a name that has to be valid as an id in the CIB."""
     expects = "a letter or _, then letters, digits, dots, _ and -"
     return Field(name="name", parse=parsers.xml_id, required=True, help=help, expects=expects)
 
@@ -21,14 +21,7 @@ PREFERS = Field(
     expects="the name of a node",
 )
 
-MAY_RUN_ON = Field(
-    name="nodes",
-    shape="values",
-    parse=parsers.host_name,
-    default=(),
-    help="The nodes that it may run on. Default: all.",
-    expects="a list of names of nodes",
-)
+MAY_RUN_ON = names_field("nodes", "nodes", parsers.host_name, help="The nodes that it may run on. Default: all.")
 
 TICKET = Field(
     name="ticket",
@@ -159,7 +152,7 @@ REPLICATION = (
 )
 
 DRBD = (
-    resource_name_field("The name of the DRBD resource, in DRBD and in the cluster."),
+    name_field("The name of the DRBD resource, in DRBD and in the cluster."),
     number_field("minor", "", 0, 1_048_575, required=True, help="The number of its device /dev/drbdNUMBER."),
     Field(
         name="disk",
@@ -171,21 +164,12 @@ DRBD = (
     number_field(
         "port", "", 1, 65_535, required=True, help="The TCP port of its replication; every resource needs its own."
     ),
-    Field(
-        name="nodes",
-        shape="values",
-        parse=parsers.host_name,
-        default=(),
-        help="The nodes with a replica. Default: all.",
-        expects="a list of names of nodes",
-    ),
-    Field(
-        name="diskless",
-        shape="values",
-        parse=parsers.host_name,
-        default=(),
+    names_field("nodes", "nodes", parsers.host_name, help="The nodes with a replica. Default: all."),
+    names_field(
+        "diskless",
+        "nodes",
+        parsers.host_name,
         help="Nodes without a disk that vote, so that two replicas have a majority. DRBD 9 only.",
-        expects="a list of names of nodes",
     ),
     Field(
         name="options",
@@ -224,13 +208,11 @@ SERVICE = (
 )
 
 GUEST = (
-    resource_name_field("The name of the guest's resource."),
-    Field(
-        name="config",
-        parse=parsers.absolute_path,
+    name_field("The name of the guest's resource."),
+    path_field(
+        "config",
         help="The guest's domain XML, under the same path on every node. Default: the definition that the cluster "
         "keeps (kvmha guest add).",
-        expects="an absolute path",
     ),
     Field(
         name="definition",
@@ -257,39 +239,31 @@ GUEST = (
     ),
     PREFERS,
     MAY_RUN_ON,
-    Field(
-        name="apart_from",
-        shape="values",
-        parse=parsers.xml_id,
-        default=(),
+    names_field(
+        "apart_from",
+        "guests",
+        parsers.xml_id,
         help="Guests that it does not start beside, as long as there is a node for each. Running guests are not "
         "moved for that, so that the guests of a lost node need not wait.",
-        expects="a list of names of guests",
     ),
-    Field(
-        name="never_with",
-        shape="values",
-        parse=parsers.xml_id,
-        default=(),
+    names_field(
+        "never_with",
+        "guests",
+        parsers.xml_id,
         help="Guests that it never runs beside; with no node left, it stays down.",
-        expects="a list of names of guests",
     ),
-    Field(
-        name="after",
-        shape="values",
-        parse=parsers.xml_id,
-        default=(),
+    names_field(
+        "after",
+        "guests",
+        parsers.xml_id,
         help="Guests whose services it needs to boot: it starts paused until they answer, for five minutes at most. "
         "It is never restarted or moved for them.",
-        expects="a list of names of guests",
     ),
-    Field(
-        name="disks",
-        shape="values",
-        parse=parsers.xml_id,
-        default=(),
+    names_field(
+        "disks",
+        "DRBD resources",
+        parsers.xml_id,
         help="The DRBD resources that it needs: it runs where they are promoted, and moves with them.",
-        expects="a list of names of DRBD resources",
     ),
     flag_field(
         "migrate",
@@ -383,7 +357,7 @@ GUEST = (
 )
 
 FLOATING_IP = (
-    resource_name_field("The name of the address's resource."),
+    name_field("The name of the address's resource."),
     Field(
         name="ip",
         parse=parsers.floating_address,
@@ -432,14 +406,8 @@ FLOATING_IP = (
 )
 
 ALERT = (
-    resource_name_field("The name of the alert."),
-    Field(
-        name="path",
-        parse=parsers.absolute_path,
-        required=True,
-        help="The program that is called, under the same path on every node.",
-        expects="an absolute path",
-    ),
+    name_field("The name of the alert."),
+    path_field("path", required=True, help="The program that is called, under the same path on every node."),
     Field(
         name="recipients",
         shape="values",
@@ -460,13 +428,7 @@ ALERT = (
 )
 
 SITE = (
-    Field(
-        name="name",
-        parse=parsers.xml_id,
-        required=True,
-        help="The site's name, for people.",
-        expects="a letter or _, then letters, digits, dots, _ and -",
-    ),
+    name_field("The site's name, for people."),
     Field(
         name="address",
         parse=parsers.address,

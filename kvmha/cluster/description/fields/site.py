@@ -5,7 +5,7 @@ from __future__ import annotations
 from kvmha.cluster.description import parsers
 from kvmha.cluster.description.fields.backup import REPOSITORY, duration_field
 from kvmha.cluster.description.fields.keys import GUEST_NAME, NETWORK_NAME
-from kvmha.cluster.description.yaml_reader import Field, flag_field
+from kvmha.cluster.description.yaml_reader import Field, flag_field, path_field
 from kvmha.store.files import BACKUP_KEY
 
 CLUSTER_NAME = "at most 32 letters, digits, _ and -"
@@ -38,19 +38,8 @@ SITE = (
         "for the way back.",
         expects=REPOSITORY,
     ),
-    Field(
-        name="password_file",
-        parse=parsers.absolute_path,
-        default=BACKUP_KEY.path,
-        help="The file with the password of that repository.",
-        expects="an absolute path",
-    ),
-    Field(
-        name="environment_file",
-        parse=parsers.absolute_path,
-        help="A file with the variables that restic needs for that repository.",
-        expects="an absolute path",
-    ),
+    path_field("password_file", default=BACKUP_KEY.path, help="The file with the password of that repository."),
+    path_field("environment_file", help="A file with the variables that restic needs for that repository."),
     Field(
         name="guests",
         shape="values",
@@ -65,12 +54,7 @@ SITE = (
         help="The pool of the site replicas' disks. Default: the first.",
         expects="the name of a pool",
     ),
-    Field(
-        name="folder",
-        parse=parsers.absolute_path,
-        help="On a single machine, instead of `pool`: the folder of the site replicas' disks.",
-        expects="an absolute path",
-    ),
+    path_field("folder", help="On a single machine, instead of `pool`: the folder of the site replicas' disks."),
     Field(
         name="networks",
         shape="options",
@@ -94,12 +78,10 @@ SITE = (
         default=False,
         help="Guests whose disks libvirt encrypts at the home site get site replicas also without dm-crypt here.",
     ),
-    Field(
-        name="hook",
-        parse=parsers.absolute_path,
+    path_field(
+        "hook",
         help="A program that is called when a guest has been started at this site by a switch, as to change its "
         "address in DNS.",
-        expects="an absolute path",
     ),
     duration_field("rehearse", "1d", "366d", default="90d", help="The age at which a rehearsal is overdue."),
 )
