@@ -218,7 +218,7 @@ def _switch_on(host: Host, status: ClusterStatus, node: str, *, is_loop: bool, i
     if not is_dry_run and _is_stale_join(host, status, node):
         _tell_of_wait(host, status, node)
     facts = fence_trials.gather_facts(host)
-    if node not in fence_trials.nodes_powered_on_later(facts) or is_set_aside(host, status, facts.cib, node):
+    if node not in facts.nodes_powered_on_later or is_set_aside(host, status, facts.cib, node):
         return None
     error = power_on_error(device.agent for level in facts.fencing_of(node) for device in level)
     if is_loop and not error and not boot_loop.is_needed(host):

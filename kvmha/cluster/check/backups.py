@@ -34,7 +34,7 @@ def _check_password_files(facts: Facts) -> Iterator[RuleResult]:
                     message=f"{file.path}: {file.error}, so {lacking}",
                     by_hand=(f"copy {file.path} from another node, with mode 600   # to {node.node}",),
                 )
-            elif node and _is_readable_by_others(file):
+            elif _is_readable_by_others(file):
                 yield Problem(
                     subject=node.node,
                     message=f"{file.path}: readable by other users than root, who can then read every backup",
@@ -44,7 +44,7 @@ def _check_password_files(facts: Facts) -> Iterator[RuleResult]:
                         advise_step(("chmod", "600", file.path), node=node.node),
                     ),
                 )
-            elif node and file.digest and max(others, default=0) >= digests[file.path, file.digest]:
+            elif file.digest and max(others, default=0) >= digests[file.path, file.digest]:
                 yield Problem(
                     subject=node.node,
                     message=f"{file.path}: not the same on all nodes, so {differing}",

@@ -16,7 +16,7 @@ def _check_unsafe_cache(facts: Facts) -> Iterator[RuleResult]:
     yield from find_unknown_nodes(facts, "definitions")
     for guest in facts.guests:
         path = definition_path(guest.resource.params)
-        seen = [each for node in facts.nodes for each in node.definitions or () if each.path == path]
+        seen = facts.list_definitions(path)
         targets = sorted({target for each in seen for target in each.unsafe_caches})
         changes = (
             advise(f"kvmha guest set {guest.id} -- --edit target={target} --disk cache=none")

@@ -39,7 +39,7 @@ def _check_emulated_guest(facts: Facts) -> Iterator[RuleResult]:
     yield from find_unknown_nodes(facts, "definitions")
     for guest in facts.guests:
         path = definition_path(guest.resource.params)
-        seen = [each for node in facts.nodes for each in node.definitions or () if each.path == path]
+        seen = facts.list_definitions(path)
         is_defined_so = any(each.is_emulated for each in seen)
         restart = advise(f"kvmha guest restart {guest.id}")
         change = (

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterator
 
-from kvmha.cluster.check.remedies import ONLY_NEW
+from kvmha.cluster.check.remedies import ONLY_NEW, advise_while_stopped
 from kvmha.cluster.check.rule import (
     ERROR,
     NODES,
@@ -42,12 +42,9 @@ def _check_link_failover(facts: Facts) -> Iterator[RuleResult]:
                 chain=f"knet_ping_interval {link.ping_interval} + knet_ping_timeout {link.ping_timeout} = "
                 f"{link.down_ms} ms; {ring.totem.token_chain}",
                 yaml="timing: leave knet_ping_interval and knet_ping_timeout out, so that they follow the token",
-                by_hand=(
-                    advise_step(
-                        f"pcs cluster link update {link.number} options ping_interval={ring.totem.token // 4} "
-                        f"ping_timeout={ring.totem.token // 2}",
-                        condition="with the cluster stopped",
-                    ),
+                by_hand=advise_while_stopped(
+                    f"pcs cluster link update {link.number} options ping_interval={ring.totem.token // 4} "
+                    f"ping_timeout={ring.totem.token // 2}"
                 ),
             )
 
@@ -61,11 +58,8 @@ def _check_link_ping(facts: Facts) -> Iterator[RuleResult]:
                 "flaps",
                 chain=f"knet_ping_interval {link.ping_interval} ms; knet_ping_timeout {link.ping_timeout} ms",
                 yaml="timing: knet_ping_timeout at least twice knet_ping_interval",
-                by_hand=(
-                    advise_step(
-                        f"pcs cluster link update {link.number} options ping_timeout={link.ping_interval * 2}",
-                        condition="with the cluster stopped",
-                    ),
+                by_hand=advise_while_stopped(
+                    f"pcs cluster link update {link.number} options ping_timeout={link.ping_interval * 2}"
                 ),
             )
 
@@ -176,11 +170,7 @@ def _check_link_mode(facts: Facts) -> Iterator[RuleResult]:
             subject="corosync",
             message="link_mode rr uses all links in turn, so the slowest link sets the pace",
             yaml="network: {link_mode: passive}",
-            by_hand=(
-                advise_step(
-                    "pcs cluster config update transport link_mode=passive", condition="with the cluster stopped"
-                ),
-            ),
+            by_hand=advise_while_stopped("pcs cluster config update transport link_mode=passive"),
         )
 
 

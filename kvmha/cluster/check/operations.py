@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.cluster.check.guests import find_unknown_sizes
-from kvmha.cluster.check.remedies import APPLY, set_operation, set_timeout
+from kvmha.cluster.check.remedies import APPLY, advise_lock_time, set_operation, set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule, RuleResult, in_area, required_cib
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy import timing
-from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Operation, is_true, parse_interval_ms, parse_timeout_ms
 
 QUICK_SHUTDOWN_S = 10.0
@@ -111,11 +110,7 @@ def _check_lock_timeout(facts: Facts) -> Iterator[RuleResult]:
                 "storage is unlocked",
                 chain=f"locks of a lost node {guest.lock_s:g} s + libvirt and QEMU {limits[1] - guest.lock_s:g} s = "
                 f"{limits[1]:g} s > start {limits[0]:g} s",
-                yaml=advise(
-                    "kvmha cluster apply cluster.yaml",
-                    condition=f"guests: lock_time: {guest.lock_s:g}; then",
-                    blanks=["cluster.yaml"],
-                ),
+                yaml=advise_lock_time(f"{guest.lock_s:g}"),
                 commands=set_timeout(facts, guest.resource, "start", limits[2]),
             )
 

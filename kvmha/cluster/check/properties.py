@@ -296,8 +296,7 @@ def _shutdown_time(facts: Facts) -> tuple[float, str]:
     """Return how long a node with all guests may take to get rid of them, and the calculation."""
     times_s = []
     for guest in facts.guests:
-        is_movable = guest.can_migrate
-        leave = facts.timeout_s(guest.resource, "migrate_to")[0] if is_movable else 0.0
+        leave = facts.timeout_s(guest.resource, "migrate_to")[0] if guest.can_migrate else 0.0
         times_s.append(leave + facts.timeout_s(guest.resource, "stop")[0])
     if not times_s:
         return 0.0, "no guests"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.remedies import ONLY_NEW, set_property
+from kvmha.cluster.check.remedies import ONLY_NEW, advise_while_stopped, set_property
 from kvmha.cluster.check.rule import (
     CIB,
     ERROR,
@@ -31,18 +31,13 @@ def _quorum(facts: Facts) -> Quorum:
     return required_ring(facts).quorum
 
 
-def _update_steps(**values: str) -> tuple[str, ...]:
-    options = " ".join(f"{name}={value}" for name, value in values.items())
-    return (advise_step(f"pcs quorum update {options}", condition="with the cluster stopped"),)
-
-
 def _remove_option_steps(name: str) -> tuple[str, ...]:
     """Return the steps to remove an option that pcs does not change."""
     return (f"take {name} out of quorum in corosync.conf on every node   # with the cluster stopped",)
 
 
 def _device_steps(options: str) -> tuple[str, ...]:
-    return (advise_step(f"pcs quorum device update {options}", condition="with the cluster stopped"),)
+    return advise_while_stopped(f"pcs quorum device update {options}")
 
 
 def _check_quorum_provider(facts: Facts) -> Iterator[RuleResult]:
@@ -89,7 +84,7 @@ def _check_wait_for_all_off(facts: Facts) -> Iterator[RuleResult]:
             "in turn",
             chain="two_node 1, wait_for_all 0",
             yaml="quorum: {wait_for_all: yes}",
-            by_hand=_update_steps(wait_for_all="1"),
+            by_hand=advise_while_stopped("pcs quorum update wait_for_all=1"),
         )
 
 
@@ -129,7 +124,7 @@ def _check_last_man_standing(facts: Facts) -> Iterator[RuleResult]:
             "quorum",
             chain="last_man_standing 1, wait_for_all 0",
             yaml="quorum: {wait_for_all: yes}",
-            by_hand=_update_steps(wait_for_all="1"),
+            by_hand=advise_while_stopped("pcs quorum update wait_for_all=1"),
         )
 
 

@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Mapping
 
 from kvmha.cluster.facts import Facts
-from kvmha.remedy import advise
+from kvmha.remedy import advise, advise_step
 from kvmha.tools.pacemaker.cib import Operation, Resource
 from kvmha.tools.pacemaker.cib.properties import RENAMED
 
@@ -40,6 +40,17 @@ def set_totem(**values: int) -> tuple[str, ...]:
     """Return the command that changes times of corosync."""
     settings = " ".join(f"{name}={value}" for name, value in values.items())
     return (f"pcs cluster config update totem {settings}",)
+
+
+def advise_while_stopped(command: str) -> tuple[str, ...]:
+    """Return the step by hand for a command that needs a stopped cluster."""
+    return (advise_step(command, condition="with the cluster stopped"),)
+
+
+def advise_lock_time(lock_s: str) -> str:
+    """Return the remedy in cluster.yaml for a start that does not outlast the locks of a lost node."""
+    condition = f"guests: lock_time: {lock_s}; then"
+    return advise("kvmha cluster apply cluster.yaml", condition=condition, blanks=["cluster.yaml"])
 
 
 def set_timeout(facts: Facts, resource: Resource, name: str, value: float) -> tuple[str, ...]:

@@ -51,6 +51,11 @@ def _used_sbd(facts: Facts) -> Iterator[Sbd | Unknown]:
         yield Unknown(subject="sbd", message=f"settings are only on the nodes, in {SETTINGS_FILES}")
 
 
+def _advise_watchdog_timeout(facts: Facts, sbd: Sbd) -> str:
+    command = set_property(facts, "stonith-watchdog-timeout", f"{math.ceil(2 * sbd.watchdog_s)}s")
+    return advise_step(command, condition="once sbd runs on all nodes")
+
+
 def _longest_delay(facts: Facts) -> float:
     devices = (device for device in facts.fence_devices if device.agent in SBD_AGENTS)
     return max((device.delay_max_s for device in devices), default=0.0)
@@ -103,12 +108,7 @@ def _check_sbd_watchdog_wait(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
             "twice",
             chain=f"stonith-watchdog-timeout {wait:g} s < 2 x SBD_WATCHDOG_TIMEOUT {sbd.watchdog_s:g} s",
             yaml="sbd: leave stonith_watchdog_timeout out, so that it follows watchdog_timeout",
-            by_hand=(
-                advise_step(
-                    set_property(facts, "stonith-watchdog-timeout", f"{math.ceil(2 * sbd.watchdog_s)}s"),
-                    condition="once sbd runs on all nodes",
-                ),
-            ),
+            by_hand=(_advise_watchdog_timeout(facts, sbd),),
         )
 
 
@@ -170,12 +170,7 @@ def _check_sbd_watchdog_unset(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
             "and the guests stay down",
             chain="no SBD_DEVICE; stonith-watchdog-timeout 0",
             yaml="sbd: {stonith_watchdog_timeout: twice watchdog_timeout}",
-            by_hand=(
-                advise_step(
-                    set_property(facts, "stonith-watchdog-timeout", f"{math.ceil(2 * sbd.watchdog_s)}s"),
-                    condition="once sbd runs on all nodes",
-                ),
-            ),
+            by_hand=(_advise_watchdog_timeout(facts, sbd),),
         )
 
 

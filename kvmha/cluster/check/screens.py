@@ -18,7 +18,7 @@ def _check_open_screen(facts: Facts) -> Iterator[RuleResult]:
     yield from find_unknown_nodes(facts, "definitions")
     for guest in facts.guests:
         path = definition_path(guest.resource.params)
-        seen = [each for node in facts.nodes for each in node.definitions or () if each.path == path]
+        seen = facts.list_definitions(path)
         kinds = sorted({kind for each in seen for kind in each.open_screens})
         kinds = [kind for kind in kinds if kind not in _find_passwords(facts, path)]
         restart = advise_step(f"kvmha guest restart {guest.id}", "the port is open until then")

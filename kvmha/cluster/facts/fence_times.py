@@ -79,7 +79,7 @@ def fence_times(facts: Facts, device: FenceDevice) -> timing.AgentTimes:
     """Return how long one run of a device takes, from its options and from its measured trials."""
     query_seconds = [
         max(min(trial.seconds) - trial.start_s, 0.0)
-        for trial in _list_trials(facts)
+        for trial in parse_node_trials(facts.node_attributes)
         if trial.device == device.id and trial.is_good and trial.seconds and trial.start_s is not None
     ]
     return _time_run(facts, device, look_s=min(query_seconds, default=0.0) / _count_status_calls(device))
@@ -122,17 +122,11 @@ def options_digest(device: FenceDevice) -> str:
 
 def measured_off_s(facts: Facts, device: FenceDevice, node: str) -> float | None:
     """Return the seconds in which a device, as it is now, has switched a node off in a test; None if it has not."""
-    nodes = facts.cib.nodes if facts.cib is not None else ()
-    tests = level_tests.parse_tests(node, next((each.attributes for each in nodes if each.name == node), {}))
+    tests = level_tests.parse_tests(node, facts.attributes_of(node))
     if not tests:
         return None
     path = FencePath(device=device.id, target=node, node="", options=options_digest(device))
     return level_tests.find_off_times(tests, (path,)).get((device.id, node))
-
-
-def _list_trials(facts: Facts) -> tuple[FenceTrial, ...]:
-    nodes = facts.cib.nodes if facts.cib is not None else ()
-    return parse_node_trials({node.name: node.attributes for node in nodes})
 
 
 def measured_query_times(facts: Facts) -> dict[str, QueryTime]:
@@ -141,7 +135,7 @@ def measured_query_times(facts: Facts) -> dict[str, QueryTime]:
     A history has the first monitor of a device only, which ran while the whole cluster was starting.
     """
     good: dict[str, list[FenceTrial]] = {}
-    for trial in _list_trials(facts):
+    for trial in parse_node_trials(facts.node_attributes):
         if trial.is_good and trial.seconds:
             good.setdefault(trial.device, []).append(trial)
     times_by_device = {}

@@ -127,7 +127,6 @@ def _quorum_device_facts(section: Section, nodes: int) -> Device:
         # Without the key, corosync-qdevice(8): the number of nodes less one.
         votes=section.number("votes") if section.value("votes") else max(nodes - 1, 0),
         times=times,
-        heuristics=section.section("heuristics").value("mode", "off") != "off",
     )
 
 
@@ -302,10 +301,7 @@ def _uses_sbd(facts: Facts) -> bool:
 
 def _sbd_of_nodes(nodes: tuple[NodeFacts, ...]) -> Sbd | None:
     """Return sbd's settings from the first node that has any; a rule compares the others."""
-    for node in nodes:
-        if node.sbd:
-            return sbd_facts(node.sbd, node.sbd_header or {})
-    return None
+    return next((sbd_facts(node.sbd, node.sbd_header or {}) for node in nodes if node.sbd), None)
 
 
 def sbd_facts(settings: Mapping[str, str], header: Mapping[str, int]) -> Sbd:

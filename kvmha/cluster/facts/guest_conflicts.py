@@ -2,15 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-from kvmha.cluster.facts.records import GUEST_AGENTS, definition_path
+from kvmha.cluster.facts.records import GUEST_AGENTS, Facts, definition_path
 from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.guests import guest_uses
 from kvmha.policy.guests.guest_uses import Conflict
-
-if TYPE_CHECKING:
-    from kvmha.cluster.facts.records import Facts
 
 
 def find_conflicts(facts: Facts) -> tuple[Conflict, ...]:

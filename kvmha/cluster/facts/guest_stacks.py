@@ -9,17 +9,13 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
 
-from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENTS, definition_path
+from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENTS, Facts, definition_path
 from kvmha.cluster.facts.ties import PROMOTE, START
 from kvmha.policy.guests.guest_uses import ADDRESS, ON_NODE
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cluster_mounts
 from kvmha.tools.pacemaker.cib import Resource, is_true
-
-if TYPE_CHECKING:
-    from kvmha.cluster.facts.records import Facts
 
 MOUNT = "file system"
 VOLUMES = "volume group"

@@ -300,6 +300,11 @@ class Facts(Record):
         """By node, its permanent attributes in the CIB."""
         return {node.name: node.attributes for node in self.cib.nodes} if self.cib is not None else {}
 
+    def attributes_of(self, node: str) -> Mapping[str, str]:
+        """Return the permanent attributes of one node; none if the CIB lacks it."""
+        nodes = self.cib.nodes if self.cib is not None else ()
+        return next((each.attributes for each in nodes if each.name == node), {})
+
     @property
     def nodes_powered_on_later(self) -> frozenset[str]:
         """The nodes that the alert agent power-on is for."""
@@ -356,8 +361,7 @@ class Facts(Record):
             return {}
         # Pacemaker accepts 1 to 9 as an index, and ignores a level with another one.
         valid = [level for level in self.cib.levels if level.index.isdecimal() and 1 <= int(level.index) <= 9]
-        attributes = next((each.attributes for each in self.cib.nodes if each.name == node), {})
-        target = fencing_levels.select_target((level.target for level in valid), node, attributes)
+        target = fencing_levels.select_target((level.target for level in valid), node, self.attributes_of(node))
         topology: dict[int, tuple[str, ...]] = {}
         for level in sorted((level for level in valid if level.target == target), key=lambda each: int(each.index)):
             # Levels with one index are one level (fenced_register_level).
@@ -444,6 +448,10 @@ class Facts(Record):
     def definitions_of(self, guest: Resource) -> Mapping[str, GuestDefinition]:
         """Return a guest's definition as each node has read it, by node."""
         return self._definitions.get(definition_path(guest.params), {})
+
+    def list_definitions(self, path: str) -> list[GuestDefinition]:
+        """Return what the nodes report of the definition at a path, also where they cannot read it."""
+        return [each for node in self.nodes for each in node.definitions or () if each.path == path]
 
     @cached_property
     def _definitions(self) -> dict[str, dict[str, GuestDefinition]]:

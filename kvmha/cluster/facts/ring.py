@@ -24,7 +24,6 @@ class Device(Record):
     tls: str
     votes: int | None
     times: timing.QuorumDeviceTimes
-    heuristics: bool
 
 
 class Quorum(Record):

@@ -2,14 +2,10 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
+from kvmha.cluster.facts.records import Facts
 from kvmha.policy.disks import disk_places
 from kvmha.policy.disks.disk_places import DiskRecord
 from kvmha.tools.pacemaker.cib import Resource
-
-if TYPE_CHECKING:
-    from kvmha.cluster.facts.records import Facts
 
 
 def find_key(facts: Facts, guest: Resource) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 from collections.abc import Callable, Sequence
 
@@ -23,7 +22,7 @@ from kvmha.cluster.state.node_query import (
     read_facts_file,
 )
 from kvmha.errors import UserError, cannot_read, no_such
-from kvmha.host import CommandError, Host
+from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.parallel import run_parallel
@@ -95,11 +94,8 @@ def gather_hosts_facts(
 
     ``on_query`` is called with each other node before that node is asked.
     """
-    cib = None
-    with contextlib.suppress(CommandError):
-        # Without the cluster, this node's copy of the CIB serves as well.
-        cib = LiveCluster(host).text
-    configuration = own_facts.read_configuration(host, None, cib)
+    # Without the cluster, this node's copy of the CIB serves as well.
+    configuration = own_facts.read_configuration(host, None, own_facts.try_query_cib(host))
     access = NodeAccess(host, own_name(host, configuration.node_names))
     for name in others:
         if name not in configuration.node_names:

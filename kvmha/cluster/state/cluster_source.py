@@ -126,7 +126,7 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, 
     return Source(
         document=document,
         read=read,
-        bandwidth=_bandwidth(wanted),
+        bandwidth=float(wanted.migration.bandwidth) if wanted is not None else None,
         status=status,
         pools=pools,
         site=site,
@@ -325,10 +325,6 @@ def _check_voters(snapshot: ClusterSnapshot, conf: str | None, cib: str | None) 
                 f"{', '.join(voters)} (give the corosync.conf of {', '.join(members)} with --corosync-conf)",
             )
         )
-
-
-def _bandwidth(wanted: ClusterDescription | None) -> float | None:
-    return float(wanted.migration.bandwidth) if wanted is not None else None
 
 
 def _query_live_cib(host: Host, remedy: str) -> str:

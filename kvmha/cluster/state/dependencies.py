@@ -43,11 +43,15 @@ def _missing_tickets(cib: Cib, ties: Ties, root: Element) -> Iterator[tuple[tupl
                 yield (meant, role == PROMOTED), ticket.ticket
 
 
+def find_clone(cib: Cib, resource: Resource) -> Resource | None:
+    """Return the clone or bundle that a resource is in, directly or by its group."""
+    parent = cib.resource(resource.parent) if resource.parent else None
+    return parent if parent is None or parent.kind in ("clone", "bundle") else find_clone(cib, parent)
+
+
 def max_instances(cib: Cib, resource: Resource) -> int | None:
     """Return how many instances of a resource there are at most; None for one on each node, or for no clone."""
-    parent = cib.resource(resource.parent) if resource.parent else None
-    while parent is not None and parent.kind not in ("clone", "bundle"):
-        parent = cib.resource(parent.parent) if parent.parent else None
+    parent = find_clone(cib, resource)
     if parent is None:
         return None
     # A bundle has one replica, or as many as are promoted, unless it says how many.

@@ -19,7 +19,6 @@ from kvmha.policy.fencing.fencing_levels import WATCHDOG_AGENT, Level
 from kvmha.policy.fencing.fencing_proof import ANSWERS, FAILED, OFF, ON, FencePath, FenceTrial
 from kvmha.policy.fencing.level_proofs import LevelProof
 from kvmha.policy.fencing.level_tests import LevelTest
-from kvmha.policy.fencing.power_agents import POWER_ON_ALERT, POWER_ON_NODES
 from kvmha.remedy import about, advise
 from kvmha.store.attributes import FENCE_TRIALS, LAST_FENCING, LEVEL_TESTS
 from kvmha.tools.fencing import agent_errors, fence_agent
@@ -62,22 +61,14 @@ def fence_paths(facts: Facts) -> tuple[FencePath, ...]:
     return tuple(dict.fromkeys(path for path in paths if _agent_of(facts, path.device) != WATCHDOG_AGENT))
 
 
-def nodes_powered_on_later(facts: Facts) -> frozenset[str]:
-    """Return the nodes that the alert agent power-on is for."""
-    alerts = facts.cib.alerts if facts.cib is not None else ()
-    lists = [alert.params.get(POWER_ON_NODES, "") for alert in alerts if alert.path == POWER_ON_ALERT]
-    return frozenset(" ".join(lists).split())
-
-
 def recorded_trials(facts: Facts) -> tuple[FenceTrial, ...]:
     """Return what all nodes have written down of their trials."""
-    nodes = facts.cib.nodes if facts.cib is not None else ()
-    return fencing_proof.parse_node_trials({node.name: node.attributes for node in nodes})
+    return fencing_proof.parse_node_trials(facts.node_attributes)
 
 
 def recorded_level_tests(facts: Facts, target: str) -> tuple[LevelTest, ...]:
     """Return the tests of a node's levels."""
-    return level_tests.parse_tests(target, _attributes_of(facts, target))
+    return level_tests.parse_tests(target, facts.attributes_of(target))
 
 
 def judge_levels(facts: Facts, target: str) -> tuple[LevelProof, ...]:
@@ -85,14 +76,9 @@ def judge_levels(facts: Facts, target: str) -> tuple[LevelProof, ...]:
     paths = fence_paths(facts)
     trials = recorded_trials(facts)
     levels = fence_levels.list_levels(facts, target, users=set(facts.member_names) - {target})
-    fenced_at = fencing_proof.find_kept_fencing(target, _attributes_of(facts, target), paths, trials) or None
+    fenced_at = fencing_proof.find_kept_fencing(target, facts.attributes_of(target), paths, trials) or None
     tests = recorded_level_tests(facts, target)
     return level_proofs.judge_levels(target, levels, paths, trials, tests, fenced_at=fenced_at)
-
-
-def _attributes_of(facts: Facts, name: str) -> Mapping[str, str]:
-    nodes = facts.cib.nodes if facts.cib is not None else ()
-    return next((node.attributes for node in nodes if node.name == name), {})
 
 
 def try_paths(
@@ -152,7 +138,7 @@ def record_level_test(host: Host, facts: Facts, test: LevelTest) -> None:
 
 def record_fencings(host: Host, facts: Facts, status: ClusterStatus) -> None:
     """Keep the real fencings of the cluster's history with the proofs. Raises CommandError."""
-    attributes = {node.name: node.attributes for node in facts.cib.nodes} if facts.cib is not None else {}
+    attributes = facts.node_attributes
     # A change of the configuration ends the transition of a guest that is moving.
     if any(resource.pending for resource in status.resources):
         return

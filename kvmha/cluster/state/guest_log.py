@@ -20,13 +20,11 @@ def select_guest_lines(host: Host, name: str, lines: tuple[LogLine, ...]) -> tup
     try:
         live = LiveCluster(host).records
         names |= set(filter(None, read_guest_identity(host, live, name)))
-        is_known = live.resource(name) is not None
     except (CommandError, UserError):
         # The log is read just because the cluster does not answer.
         live = None
-        is_known = True
     selected = tuple(line for line in lines if line.is_about(names) and CLAIMS not in line.text)
-    if not selected and live is not None and not is_known:
+    if not selected and live is not None and live.resource(name) is None:
         guests = (resource.id for resource in live.walk() if resource.agent.endswith(":VirtualDomain"))
         raise no_such("guest", name, guests)
     return selected

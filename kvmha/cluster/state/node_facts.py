@@ -147,7 +147,7 @@ def name_other_manager(host: Host) -> str:
 
 
 def try_query(why_unknown: dict[str, str], field: str, query: Callable[..., Any]) -> Any:
-    """Return what a look gives; None, and why, where it gives nothing."""
+    """Return the result of a query; if it fails, return None and put the reason into ``why_unknown``."""
     try:
         return query()
     except _RefusedError as error:

@@ -25,7 +25,7 @@ from kvmha.tools.corosync import corosync_conf
 @NODE_FACTS.answered_by
 def report_node(host: Host, request: FactsRequest) -> NodeFacts:
     """Return this node's facts, and publish the files that the node lacks."""
-    cib = _query_cib(host)
+    cib = try_query_cib(host)
     configuration = read_configuration(host, None, cib)
     name = request.node or own_name(host, configuration.node_names)
     node = gather_own_node(host, name, configuration)
@@ -37,7 +37,7 @@ def report_node(host: Host, request: FactsRequest) -> NodeFacts:
 @HOST_FACTS.answered_by
 def report_host(host: Host, request: FactsRequest) -> NodeFacts:
     """Return this host's facts for ``kvmha host check``."""
-    configuration = read_configuration(host, None, _query_cib(host))
+    configuration = read_configuration(host, None, try_query_cib(host))
     name = request.node or own_name(host, configuration.node_names)
     return gather_own_host(host, name, configuration, measures=request.measures)
 
@@ -91,7 +91,8 @@ def gather_own_host(host: Host, name: str, configuration: Facts, *, measures: bo
     return node.replace(host=node.host.replace(drills=tuple(sorted(drills)))) if node.host is not None else node
 
 
-def _query_cib(host: Host) -> str | None:
+def try_query_cib(host: Host) -> str | None:
+    """Return the CIB of the running cluster; None if that does not answer."""
     try:
         return LiveCluster(host).text
     except CommandError:

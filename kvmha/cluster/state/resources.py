@@ -10,7 +10,7 @@ from kvmha import PROMOTION_SCORE_PREFIX
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENTS, GuestFacts
 from kvmha.cluster.state import durations
-from kvmha.cluster.state.dependencies import Dependencies, max_instances
+from kvmha.cluster.state.dependencies import Dependencies, find_clone, max_instances
 from kvmha.policy.cluster import cluster_snapshot
 from kvmha.policy.cluster.cluster_snapshot import ResourceKind, ShownRole, parse_score
 from kvmha.policy.drbd.promotion import FAILED_IN_USE, PromotionScores, parse_scores
@@ -114,9 +114,14 @@ def _resource(
         agent=full.agent,
         kind=resource_kind(full.agent),
         **_current_state(instances),
-        is_clone=_is_cloned(cib, resource),
+        is_clone=find_clone(cib, resource) is not None,
         parent=resource.parent,
-        **_requirements(cib, resource, full, dependencies),
+        clone_max=max_instances(cib, resource),
+        requires=dependencies.requires(resource.id, promoted=False),
+        requires_promoted=dependencies.requires(resource.id, promoted=True),
+        lacks_ticket=dependencies.lacks_ticket(resource.id, promoted=False),
+        is_kept_unpromoted=current_role_name(full.meta.get("target-role", "")) == "Unpromoted"
+        or bool(dependencies.lacks_ticket(resource.id, promoted=True)),
         target_role=cast("ShownRole", full.meta.get("target-role", "Started")),
         is_move_deferred=deferred_moves.MARK in full.meta,
         is_at_other_site=full.meta.get(LEAVING, "").startswith(kept_stopped.SITE),
@@ -132,8 +137,8 @@ def _resource(
         holds_disks=bool(held),
         start_s=_start_duration(took.get((resource.id, "start")), guest),
         stop_s=took.get((resource.id, "stop")),
-        start_timeout_s=_timeout(facts, full, "start"),
-        stop_timeout_s=_timeout(facts, full, "stop"),
+        start_timeout_s=facts.timeout_s(full, "start")[0],
+        stop_timeout_s=facts.timeout_s(full, "stop")[0],
         boot_s=guest.boot_s if guest is not None else None,
         limit_s=guest.recovery_limit_s if guest is not None else None,
         dirty_mib_s=guest.dirty_mib_s if guest is not None else None,
@@ -147,18 +152,6 @@ def _start_duration(measured_s: float | None, guest: GuestFacts | None) -> float
     """Return what the last start took, unless it may have waited for a lost node's locks: those count apart."""
     has_waited = guest is not None and 0 < guest.lock_s / 3 < (measured_s or 0.0)
     return None if has_waited else measured_s
-
-
-def _requirements(cib: Cib, resource: Resource, full: Resource, dependencies: Dependencies) -> dict[str, Any]:
-    """Return what the configuration makes a resource's running depend on; ``full`` is it with its defaults."""
-    return {
-        "clone_max": max_instances(cib, resource),
-        "requires": dependencies.requires(resource.id, promoted=False),
-        "requires_promoted": dependencies.requires(resource.id, promoted=True),
-        "lacks_ticket": dependencies.lacks_ticket(resource.id, promoted=False),
-        "is_kept_unpromoted": current_role_name(full.meta.get("target-role", "")) == "Unpromoted"
-        or bool(dependencies.lacks_ticket(resource.id, promoted=True)),
-    }
 
 
 def resource_kind(agent: str) -> ResourceKind:
@@ -187,22 +180,9 @@ def _current_state(instances: list[ResourceStatus]) -> dict[str, Any]:
     }
 
 
-def _is_cloned(cib: Cib, resource: Resource) -> bool:
-    parent = cib.resource(resource.parent) if resource.parent else None
-    while parent is not None:
-        if parent.kind in ("clone", "bundle"):
-            return True
-        parent = cib.resource(parent.parent) if parent.parent else None
-    return False
-
-
 def _drbd_disks(facts: Facts, cib: Cib) -> dict[str, tuple[str, ...]]:
     """Return, by resource, the DRBD resources that it has to be with, through as many steps as it takes."""
-    drbd_names = {}
-    for resource in cib.primitives():
-        full = cib.effective(resource)
-        if full.agent in DRBD_AGENTS and full.params.get("drbd_resource"):
-            drbd_names[resource.id] = full.params["drbd_resource"]
+    drbd_names = {each.id: disk for each in facts.resources(DRBD_AGENTS) if (disk := each.params.get("drbd_resource"))}
     if not drbd_names:
         return {}
     return {
@@ -233,10 +213,6 @@ def replica_scores(cib: Cib, attributes: Mapping[str, Mapping[str, str]]) -> tup
 def read_score_scale(params: Mapping[str, str]) -> PromotionScores:
     """Return the four scores that a replica with these parameters can have."""
     return parse_scores(params.get("adjust_master_score", "")) or PromotionScores()
-
-
-def _timeout(facts: Facts, resource: Resource, operation: str) -> float:
-    return facts.timeout_s(resource, operation)[0]
 
 
 def integer_values(values: Mapping[str, str]) -> dict[str, int]:

@@ -238,14 +238,9 @@ def _write_new_guest(root: Element, event: Event, snapshot: ClusterSnapshot) -> 
     """Add a guest that says its size under the name by which the others do."""
     size = events.parse_mib(event.values[0])
     names = [name for guest in snapshot.guests for name in guest.utilization if "memory" in name]
-    name = next(
-        (f"new-guest{number}" for number in _name_suffixes() if snapshot.resource(f"new-guest{number}") is None), ""
-    )
+    candidates = ("new-guest", *(f"new-guest-{number}" for number in range(2, 1000)))
+    name = next((each for each in candidates if snapshot.resource(each) is None), "")
     simulated_events.add_guest(root, name, {max(set(names), key=names.count) if names else "hv_memory": size})
-
-
-def _name_suffixes() -> Sequence[str]:
-    return ("", *(f"-{number}" for number in range(2, 1000)))
 
 
 def _link_cautions(phase: Sequence[Event], snapshot: ClusterSnapshot, before: tuple[Event, ...]) -> list[Caution]:

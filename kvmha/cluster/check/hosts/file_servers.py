@@ -6,11 +6,11 @@ from collections.abc import Iterator
 
 from kvmha.cluster.check.hosts.host_rule import disks_of_guests, known_hosts, list_layers
 from kvmha.cluster.check.operations import find_short_timeout
-from kvmha.cluster.check.remedies import set_timeout
+from kvmha.cluster.check.remedies import advise_lock_time, set_timeout
 from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, Problem, Rule, RuleResult, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.policy.hosts.host_facts import NFS
-from kvmha.remedy import advise, advise_step
+from kvmha.remedy import advise_step
 
 SHORT_LEASE_S = 30
 
@@ -30,11 +30,7 @@ def _check_locks_outlast(facts: Facts) -> Iterator[RuleResult]:
                 subject=guest.id,
                 message="after the loss of the guest's node, the start fails before the server has unlocked the disk",
                 chain=f"{layer.name} keeps locks for {layer.lock_s} s: start needs {limits[1]:g} s > {limits[0]:g} s",
-                yaml=advise(
-                    "kvmha cluster apply cluster.yaml",
-                    condition=f"guests: lock_time: {layer.lock_s}; then",
-                    blanks=["cluster.yaml"],
-                ),
+                yaml=advise_lock_time(str(layer.lock_s)),
                 commands=set_timeout(facts, guest.resource, "start", limits[2]),
             )
 
