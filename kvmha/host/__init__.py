@@ -502,6 +502,14 @@ class Host:
         )
 
 
+def read_or_empty(host: Host, path: str) -> str:
+    """Return the text of a file; empty if it cannot be read, as one of /proc or /sys that has just gone."""
+    try:
+        return host.read(path)
+    except OSError:
+        return ""
+
+
 def make_stdin_actions(given: str) -> tuple[list[tuple[Any, ...]], list[int]]:
     """Return the spawn actions for standard input, and the descriptors to close once the child has them."""
     if not given:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 
+from kvmha.host import Host, read_or_empty
 from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from kvmha.host import Host
 
 BLOCK = "/sys/class/block"
 BY_NUMBER = "/sys/dev/block"
@@ -209,7 +209,4 @@ def _parse_seconds(text: str) -> float | None:
 
 
 def _read(host: Host, path: str) -> str:
-    try:
-        return host.read(path).strip()
-    except OSError:
-        return ""
+    return read_or_empty(host, path).strip()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from kvmha.host import CommandError, CommandTimeout, ending_with_us
+from kvmha.host import CommandError, CommandTimeout, Completed, Host, ending_with_us
 from kvmha.policy.disks.pools import PoolUse
 from kvmha.remedy import with_remedy
 from kvmha.tools.packages.package_names import advise_install
@@ -13,7 +13,6 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from kvmha.host import Completed, Host
 
 CONFIG = "/etc/ceph/ceph.conf"
 

@@ -6,13 +6,9 @@ other network has no detour.
 
 from __future__ import annotations
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.tools.corosync import corosync_cfgtool, corosync_conf
 from kvmha.tools.network import network_path
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 LIMIT_S = 2.0
 """For an answer of corosync, or of the resolver."""

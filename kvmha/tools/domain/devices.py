@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from xml.etree.ElementTree import Element
 
 from kvmha.policy.migration.migration_devices import GuestDevice
-from kvmha.tools.domain import QEMU_ARGUMENTS, parse_tree
+from kvmha.tools.domain import QEMU_ARGUMENTS, find_attribute, parse_tree
 from kvmha.tools.domain.disks import PATH_ATTRIBUTES, read_disks
 
 IMMOVABLE_FORMATS = ("parallels", "qcow", "vdi", "vhdx", "vmdk", "vpc")
@@ -72,8 +72,7 @@ def _settings(domain: Element) -> Iterator[GuestDevice]:
         yield GuestDevice(kind="hyperv-passthrough", name="hyperv (mode=passthrough)")
     if domain.find("memoryBacking/hugepages") is not None:
         yield GuestDevice(kind="huge-pages", name="huge pages")
-    machine = domain.find("os/type")
-    machine_type = machine.get("machine", "") if machine is not None else ""
+    machine_type = find_attribute(domain, "os/type", "machine")
     if machine_type in ("pc", "q35"):
         yield GuestDevice(kind="machine-alias", name=f"the machine type {machine_type}")
     if domain.find(QEMU_ARGUMENTS) is not None:
@@ -139,16 +138,10 @@ def _interfaces(domain: Element) -> Iterator[GuestDevice]:
     }
     for interface in domain.findall("devices/interface"):
         kind = interface.get("type", "")
-        source = interface.find("source")
         # A running guest's network names its bridge as well.
         attributes = ("network", "bridge") if kind == "network" else ("bridge", "network", "dev", "path")
-        name = (
-            next((source.get(attribute, "") for attribute in attributes if source.get(attribute)), "")
-            if source is not None
-            else ""
-        )
-        mac = interface.find("mac")
-        name = name or (mac.get("address", "") if mac is not None else "") or "an interface"
+        names = (find_attribute(interface, "source", attribute) for attribute in attributes)
+        name = next(filter(None, names), "") or find_attribute(interface, "mac", "address") or "an interface"
         if interface.find("teaming[@type='transient']") is not None:
             yield GuestDevice(kind="host-pci-failover", name=name)
         else:
@@ -186,10 +179,8 @@ def _other_devices(domain: Element) -> Iterator[GuestDevice]:
         is_own = shared.get("role") == "master" and shared.find("model[@type='ivshmem']") is None
         yield GuestDevice(kind="shmem-own" if is_own else "shmem", name=f"shmem {shared.get('name', '')}".strip())
     for folder in devices.findall("filesystem"):
-        driver = folder.find("driver")
-        target = folder.find("target")
-        is_virtiofs = driver is not None and driver.get("type") == "virtiofs"
-        name = target.get("dir", "") if target is not None else ""
+        is_virtiofs = find_attribute(folder, "driver", "type") == "virtiofs"
+        name = find_attribute(folder, "target", "dir")
         yield GuestDevice(kind="filesystem-virtiofs" if is_virtiofs else "filesystem-9p", name=name or "filesystem")
     for backend in devices.findall("tpm/backend"):
         is_own = backend.get("type") == "passthrough"
@@ -214,8 +205,7 @@ def _other_devices(domain: Element) -> Iterator[GuestDevice]:
         if (backend.text or "").strip() not in ANY_RANDOM:
             yield GuestDevice(kind="chardev-host", name=f"rng {(backend.text or '').strip()}")
     for graphics in devices.findall("graphics"):
-        listen = graphics.find("listen")
-        address = graphics.get("listen", "") or (listen.get("address", "") if listen is not None else "")
+        address = graphics.get("listen", "") or find_attribute(graphics, "listen", "address")
         if address not in ANY_ADDRESS:
             yield GuestDevice(kind="graphics-address", name=f"{graphics.get('type', '')} on {address}")
 
@@ -230,8 +220,7 @@ def _immovable_devices(domain: Element) -> Iterator[GuestDevice]:
             if tag not in CHECKED_DEVICES and tag not in MOVABLE_DEVICES:
                 yield GuestDevice(kind="device-unknown", name=tag)
             elif tag == "input" and kind in ("passthrough", "evdev"):
-                source = device.find("source")
-                path = (source.get("evdev", "") or source.get("dev", "")) if source is not None else ""
+                path = find_attribute(device, "source", "evdev") or find_attribute(device, "source", "dev")
                 yield GuestDevice(
                     kind="input-host" if kind == "passthrough" else "chardev-host", name=f"input {path}".strip()
                 )

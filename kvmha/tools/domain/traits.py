@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.policy.migration.migrated_guest import GuestTraits
-from kvmha.tools.domain import parse_tree
+from kvmha.tools.domain import find_attribute, parse_tree
 from kvmha.tools.domain.disks import read_disk
 
 TYPE_CHECKING = False
@@ -37,8 +37,7 @@ def _describe(device: Element) -> str:
     mac = device.find("mac")
     if mac is not None:
         return f"{device.tag} {mac.get('address', '')}"
-    model = device.find("model")
-    kind = device.get("model", "") or (model.get("type", "") if model is not None else "") or device.get("type", "")
+    kind = device.get("model", "") or find_attribute(device, "model", "type") or device.get("type", "")
     return f"{device.tag} {kind}".strip()
 
 

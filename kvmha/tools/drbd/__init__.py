@@ -6,7 +6,7 @@ the other.
 
 from __future__ import annotations
 
-from kvmha.host import CommandError, CommandFailed
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.policy.drbd.replica import PRIMARY, Peer, PeerVolume, Replica, Volume
 
 TYPE_CHECKING = False
@@ -14,7 +14,6 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from typing import Any, Final
 
-    from kvmha.host import Host
 
 TIMEOUT = 5.0
 """Seconds for one question to the kernel."""
@@ -40,18 +39,22 @@ def events_argv(resource: str = "", *, statistics: bool = False) -> tuple[str, .
     return ("drbdsetup", "events2", "--now", *options, *((resource,) if resource else ()))
 
 
+def parse_objects(text: str) -> list[tuple[str, dict[str, Any]]]:
+    """Return the kind and the fields of each line such as ``exists resource name:r0 role:Primary suspended:no``."""
+    return [
+        (words[1], {key: value for key, _, value in (word.partition(":") for word in words[2:])})
+        for words in map(str.split, text.splitlines())
+        if len(words) > 2 and words[0] == "exists"
+    ]
+
+
 def parse_events(text: str) -> tuple[Replica, ...]:
-    """Read lines such as ``exists resource name:r0 role:Primary suspended:no``, and what belongs to each resource."""
+    """Return the resources in the answer to ``events_argv``, each with its volumes and peers."""
     resources: dict[str, dict[str, Any]] = {}
     volumes: dict[str, list[Volume]] = {}
     peers: dict[str, dict[str, dict[str, Any]]] = {}
     peer_volumes: dict[tuple[str, str], list[PeerVolume]] = {}
-    for line in text.splitlines():
-        words = line.split()
-        if len(words) < 3 or words[0] != "exists":
-            continue
-        kind = words[1]
-        fields: dict[str, Any] = {key: value for key, _, value in (word.partition(":") for word in words[2:])}
+    for kind, fields in parse_objects(text):
         name = fields.get("name", "")
         peer = fields.get("conn-name", "peer")
         if kind == "resource":

@@ -60,9 +60,9 @@ def resize_argv(resource: str, *, is_alone: bool = False) -> tuple[str, ...]:
     return ("drbdadm", "--", "--assume-peer-has-space" if is_alone else "--assume-clean", "resize", resource)
 
 
-def invalidate_argv(resource: str, configuration: str = DEFAULT_CONFIGURATION) -> tuple[str, ...]:
+def invalidate_argv(resource: str) -> tuple[str, ...]:
     """Give up all data of this node, so that they are copied whole from a peer (drbdadm(8))."""
-    return (*drbdadm_argv(configuration), "invalidate", resource)
+    return ("drbdadm", "invalidate", resource)
 
 
 def invalidate_remote_argv(resource: str) -> tuple[str, ...]:
@@ -127,9 +127,9 @@ def disconnect_argv(
     return (*drbdadm_argv(configuration), "disconnect", *options, resource)
 
 
-def verify_argv(resource: str, configuration: str = DEFAULT_CONFIGURATION) -> tuple[str, ...]:
+def verify_argv(resource: str) -> tuple[str, ...]:
     """Begin to compare all blocks with the peers (drbdadm(8)); option verify-alg must be set."""
-    return (*drbdadm_argv(configuration), "verify", resource)
+    return ("drbdadm", "verify", resource)
 
 
 def _per_resource_or_minor(replica: Replica, verb: str, *options: str) -> list[tuple[str, ...]]:

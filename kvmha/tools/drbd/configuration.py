@@ -5,7 +5,7 @@ That leaves out what stands in the common section, so options are asked of the k
 
 from __future__ import annotations
 
-from kvmha.host import CommandError, CommandFailed
+from kvmha.host import CommandError, CommandFailed, Host
 from kvmha.policy.drbd.peer_data import is_same_node
 from kvmha.record import Record
 from kvmha.tools.drbd.commands import dump_argv
@@ -14,7 +14,6 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
-    from kvmha.host import Host
 
 LIMIT = 10.0
 """Seconds to read the configuration; drbdadm asks the kernel for its version, and looks for its addresses."""

@@ -61,10 +61,7 @@ class DrbdResource(Record):
 
     def option(self, section: str, name: str) -> str | None:
         """Return an option as it is written, ``yes`` for one without a value, None where DRBD's default holds."""
-        for section_name, options in self.sections:
-            if section_name == section:
-                return dict(options).get(name)
-        return None
+        return dict(dict(self.sections).get(section, ())).get(name)
 
 
 def dump_argv() -> tuple[str, ...]:
@@ -158,10 +155,7 @@ def _device(words: tuple[str, ...]) -> str:
 
 
 def _has_no_disk(host: Statement) -> bool:
-    disks = [
-        statement.words[1] for statement in _walk(host) if statement.words[0] == "disk" and len(statement.words) > 1
-    ]
-    return bool(disks) and all(disk == "none" for disk in disks)
+    return _list_values(host, "disk") == ("none",)
 
 
 def _connection(statement: Statement) -> DrbdConnection:

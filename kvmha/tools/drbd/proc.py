@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.host import Host
+from kvmha.host import Host, read_or_empty
 from kvmha.record import Record
 
 PATH = "/proc/drbd"
@@ -17,10 +17,7 @@ class SyncProgress(Record):
 
 def read(host: Host) -> dict[int, SyncProgress]:
     """Return what is under way, by minor number; nothing with DRBD 9, or where the module is not loaded."""
-    try:
-        return parse(host.read(PATH))
-    except OSError:
-        return {}
+    return parse(read_or_empty(host, PATH))
 
 
 def parse(text: str) -> dict[int, SyncProgress]:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from kvmha.host import Host
 from kvmha.record import Record
-from kvmha.tools.drbd import LOADED, TIMEOUT, events_argv
+from kvmha.tools.drbd import LOADED, TIMEOUT, events_argv, parse_objects
 
 if TYPE_CHECKING:
     from kvmha.policy.drbd.replica import DiskState, DrbdRole
@@ -41,12 +41,7 @@ class PeerStatistics(Record):
 
 def parse(text: str) -> tuple[tuple[VolumeStatistics, ...], tuple[PeerStatistics, ...]]:
     """Read the answer of ``drbdsetup events2 --now --statistics``."""
-    lines = [line.split() for line in text.splitlines()]
-    objects: list[tuple[str, dict[str, Any]]] = [
-        (words[1], {key: value for key, _, value in (word.partition(":") for word in words[2:])})
-        for words in lines
-        if len(words) > 2 and words[0] == "exists"
-    ]
+    objects = parse_objects(text)
     roles = {fields["name"]: fields.get("role", "") for kind, fields in objects if kind == "resource"}
     peer_roles = {
         (fields["name"], fields.get("peer-node-id", "")): fields.get("role", "Unknown")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from kvmha.host import Host
+from kvmha.host import Host, read_or_empty
 from kvmha.policy.hosts.node_facts import Watchdog
 
 SETTINGS = ("/etc/default/sbd", "/etc/sysconfig/sbd")
@@ -58,17 +58,10 @@ def find_watchdog(host: Host) -> Watchdog | None:
     """Return the first watchdog that the kernel has, None if it has none."""
     for name in host.list_names(WATCHDOGS):
         folder = f"{WATCHDOGS}/{name}"
-        limit = _read(host, f"{folder}/timeout")
+        limit = read_or_empty(host, f"{folder}/timeout").strip()
         return Watchdog(
             device=f"/dev/{name}",
-            identity=_read(host, f"{folder}/identity"),
+            identity=read_or_empty(host, f"{folder}/identity").strip(),
             timeout_s=int(limit) if limit.isdigit() else None,
         )
     return None
-
-
-def _read(host: Host, path: str) -> str:
-    try:
-        return host.read(path).strip()
-    except OSError:
-        return ""

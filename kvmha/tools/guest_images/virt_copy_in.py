@@ -9,11 +9,6 @@ if TYPE_CHECKING:
 PROGRAM = "virt-copy-in"
 
 
-def argv(image: str, folders: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the command that copies folders of the host, with all that is in them, into / of an image."""
-    return (PROGRAM, "-a", image, *folders, "/")
-
-
 def copy(host: Host, image: str, folders: tuple[str, ...], timeout: float) -> None:
-    """Copy folders into an image; that boots a small machine, and takes seconds. Raises CommandError."""
-    host.run(*argv(image, folders), timeout=timeout)
+    """Copy whole folders into / of an image; that boots a small machine, and takes seconds. Raises CommandError."""
+    host.run(PROGRAM, "-a", image, *folders, "/", timeout=timeout)

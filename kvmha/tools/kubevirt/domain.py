@@ -156,12 +156,11 @@ def _convert_huge_pages(root: Element, notes: list[str]) -> dict[str, Any]:
     pages = backing.find("hugepages/page")
     size = "2Mi" if pages is None else HUGE_PAGES.get((pages.get("size", ""), pages.get("unit", "KiB")))
     has_one_size = backing.find("hugepages") is not None and len(backing.findall("hugepages/page")) <= 1
-    if size and has_one_size and (pages is None or "nodeset" not in pages.attrib):
+    is_kept = size and has_one_size and (pages is None or "nodeset" not in pages.attrib)
+    if is_kept:
         pop_all(backing, ("hugepages",))
-        notes += describe_rest(backing, "memoryBacking")
-        return {"hugepages": {"pageSize": size}}
     notes += describe_rest(backing, "memoryBacking")
-    return {}
+    return {"hugepages": {"pageSize": size}} if is_kept else {}
 
 
 def _convert_clock(root: Element, notes: list[str]) -> dict[str, Any]:
@@ -196,8 +195,8 @@ def _convert_features(root: Element, notes: list[str]) -> dict[str, Any]:
     has_definition = len(features) > 0
     converted: dict[str, Any] = {"acpi": {"enabled": pop_flag(features, "acpi")}} if has_definition else {}
     pop_all(features, ("apic", "pae", "vmport"))
-    for tag, name in (("smm", "smm"), ("pvspinlock", "pvspinlock")):
-        state = pop(features, tag, "state", ("on", "off"))
+    for name in ("smm", "pvspinlock"):
+        state = pop(features, name, "state", ("on", "off"))
         if state:
             converted[name] = {"enabled": state == "on"}
     kvm = features.find("kvm")

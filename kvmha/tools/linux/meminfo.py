@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.host import Host, read_or_empty
 from kvmha.record import Record
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 MEMINFO = "/proc/meminfo"
 POOLS = "/sys/kernel/mm/hugepages"
@@ -35,18 +32,12 @@ def parse_meminfo(text: str) -> dict[str, int]:
 
 def available_kib(host: Host) -> int | None:
     """Return what the kernel could give to programs without swapping (proc(5), MemAvailable), or None."""
-    try:
-        return parse_meminfo(host.read(MEMINFO)).get("MemAvailable")
-    except OSError:
-        return None
+    return parse_meminfo(read_or_empty(host, MEMINFO)).get("MemAvailable")
 
 
 def default_page_kib(host: Host) -> int:
     """Return the size of the huge pages that are meant where no size is named; 0 where there are none."""
-    try:
-        return parse_meminfo(host.read(MEMINFO)).get("Hugepagesize", 0)
-    except OSError:
-        return 0
+    return parse_meminfo(read_or_empty(host, MEMINFO)).get("Hugepagesize", 0)
 
 
 def huge_pages(host: Host, size_kib: int, numa_nodes: tuple[int, ...] = ()) -> HugePages:
@@ -68,8 +59,5 @@ def huge_pages(host: Host, size_kib: int, numa_nodes: tuple[int, ...] = ()) -> H
 
 
 def _read_count(host: Host, path: str) -> int:
-    try:
-        text = host.read(path).strip()
-    except OSError:
-        return 0
+    text = read_or_empty(host, path).strip()
     return int(text) if text.isdigit() else 0

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import re
 
+from kvmha.host import Host, read_or_empty
 from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from kvmha.host import Host
 
 PATH = "/proc/self/mountinfo"
 STATISTICS = "/proc/self/mountstats"
@@ -136,18 +136,12 @@ def resolve_path(host: Host, path: str, mounts: Sequence[Mount], *, may_hang: bo
 
 def read(host: Host) -> tuple[Mount, ...]:
     """Return the mounts of this process; none where /proc does not show them."""
-    try:
-        return parse(host.read(PATH))
-    except OSError:
-        return ()
+    return parse(read_or_empty(host, PATH))
 
 
 def read_nfs_leases(host: Host) -> dict[str, int]:
     """Return the lease in seconds of each NFS 4 mount, by its mount point; Linux shows it since 5.3."""
-    try:
-        return parse_nfs_leases(host.read(STATISTICS))
-    except OSError:
-        return {}
+    return parse_nfs_leases(read_or_empty(host, STATISTICS))
 
 
 def parse_nfs_leases(text: str) -> dict[str, int]:

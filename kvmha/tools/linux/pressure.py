@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.host import Host, read_or_empty
 from kvmha.record import Record
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 FOLDER = "/proc/pressure"
 RESOURCES = ("memory", "io")
@@ -49,11 +46,6 @@ def host_pressure(host: Host) -> Pressure | None:
 
     A kernel that does not measure (psi=0, the default of some) knows of no pressure.
     """
-    pressures = []
-    for resource in RESOURCES:
-        try:
-            pressures += parse(resource, host.read(f"{FOLDER}/{resource}"))
-        except OSError:
-            continue
+    pressures = (one for name in RESOURCES for one in parse(name, read_or_empty(host, f"{FOLDER}/{name}")))
     short = [one for one in pressures if one.percent >= LIMITS.get(one.kind, 101.0)]
     return max(short, key=lambda one: one.percent / LIMITS[one.kind], default=None)

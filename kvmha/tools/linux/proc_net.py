@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.host import Host, read_or_empty
 from kvmha.record import Record
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 TCP = ("/proc/net/tcp", "/proc/net/tcp6")
 LISTENING = "0A"
@@ -36,11 +33,7 @@ def read_tcp_segments(host: Host) -> TcpSegments | None:
 def is_listening(host: Host, port: int) -> bool:
     """Tell whether some process of this node listens on a TCP port, on whatever address."""
     for path in TCP:
-        try:
-            lines = host.read(path).splitlines()[1:]
-        except OSError:
-            continue
-        for line in lines:
+        for line in read_or_empty(host, path).splitlines()[1:]:
             columns = line.split()
             if columns[3] == LISTENING and int(columns[1].rpartition(":")[2], 16) == port:
                 return True

@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 
 from kvmha.host import Host
+from kvmha.tools.linux.meminfo import parse_meminfo
 
 HUGE = ("AnonHugePages", "ShmemPmdMapped", "FilePmdMapped", "Shared_Hugetlb", "Private_Hugetlb")
 
@@ -17,13 +18,13 @@ TRANSPARENT_HUGE_PAGES = "/sys/kernel/mm/transparent_hugepage/enabled"
 
 def read_sizes(host: Host, pid: int) -> tuple[int, int]:
     """Return what a process holds, and what of it is in swap, both in KiB. Raises OSError if it has ended."""
-    sizes = _parse_kib(host.read(f"/proc/{pid}/status"))
+    sizes = parse_meminfo(host.read(f"/proc/{pid}/status"))
     return sizes.get("VmRSS", 0) + sizes.get("HugetlbPages", 0), sizes.get("VmSwap", 0)
 
 
 def read_huge_kib(host: Host, pid: int) -> int:
     """Return how much of a process's memory is in huge pages of any kind. Raises OSError."""
-    sizes = _parse_kib(host.read(f"/proc/{pid}/smaps_rollup"))
+    sizes = parse_meminfo(host.read(f"/proc/{pid}/smaps_rollup"))
     return sum(sizes.get(name, 0) for name in HUGE)
 
 
@@ -37,10 +38,9 @@ def parse_numa_maps(text: str, nodes: int) -> tuple[int, ...]:
     sums = [0] * nodes
     for line in text.splitlines():
         page = re.search(r" kernelpagesize_kB=(\d+)", line, re.ASCII)
-        if page:
-            for node, count in re.findall(r" N(\d+)=(\d+)", line, re.ASCII):
-                if page and int(node) < nodes:
-                    sums[int(node)] += int(count) * int(page[1])
+        for node, count in re.findall(r" N(\d+)=(\d+)", line, re.ASCII):
+            if page and int(node) < nodes:
+                sums[int(node)] += int(count) * int(page[1])
     return tuple(sums)
 
 
@@ -49,13 +49,11 @@ def read_numa_nodes(host: Host) -> tuple[int, ...]:
     numbers = sorted(int(name[4:]) for name in host.list_names(NUMA_NODES) if re.fullmatch(r"node\d+", name))
     texts = (host.read(f"{NUMA_NODES}/node{number}/meminfo") for number in numbers)
     # Node 0 MemTotal:       16314644 kB
-    return tuple(_parse_kib(re.sub(r"^Node \d+ ", "", text, flags=re.MULTILINE)).get("MemTotal", 0) for text in texts)
+    return tuple(
+        parse_meminfo(re.sub(r"^Node \d+ ", "", text, flags=re.MULTILINE)).get("MemTotal", 0) for text in texts
+    )
 
 
 def read_transparent_huge_pages(host: Host) -> str:
     """Return always, madvise or never. Raises OSError."""
     return host.read(TRANSPARENT_HUGE_PAGES).partition("[")[2].partition("]")[0]
-
-
-def _parse_kib(text: str) -> dict[str, int]:
-    return {name: int(size) for name, size in re.findall(r"^(\w+):\s+(\d+) kB$", text, re.MULTILINE | re.ASCII)}

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import os
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.values.units import MIB
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from kvmha.host import Host
 
 FOLDER = "/run"
 

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from kvmha.host import Host, read_or_empty
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from kvmha.host import Host
 
 APPARMOR_PROFILES = "/sys/kernel/security/apparmor/profiles"
 SELINUX = "/sys/fs/selinux"
@@ -59,8 +60,5 @@ def list_mislabelled(host: Host, paths: Iterable[str], types: Sequence[str]) -> 
 
 
 def _is_on(host: Host, path: str) -> bool:
-    try:
-        # A boolean has two values: the current one, and that of the next commit.
-        return host.read(path).startswith("1")
-    except OSError:
-        return False
+    # A boolean has two values: the current one, and that of the next commit.
+    return read_or_empty(host, path).startswith("1")

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
-
+from kvmha.host import Host, read_or_empty
 from kvmha.tools.domain.host_devices import UsbDevice
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-    from kvmha.host import Host
 
 FOLDER = "/sys/bus/usb/devices"
 
@@ -22,12 +20,9 @@ LIST_ARGV = ("sh", "-c", f"grep -s . /dev/null {' '.join(f'{FOLDER}/*/{name}' fo
 
 def read(host: Host) -> list[UsbDevice]:
     """Return the devices of this node."""
-    values = {}
     # The names with a colon are interfaces of devices.
-    for path in (f"{FOLDER}/{name}/{file}" for name in host.list_names(FOLDER) if ":" not in name for file in FILES):
-        with contextlib.suppress(OSError):
-            values[path] = host.read(path).strip()
-    return _list_devices(values)
+    paths = (f"{FOLDER}/{name}/{file}" for name in host.list_names(FOLDER) if ":" not in name for file in FILES)
+    return _list_devices({path: read_or_empty(host, path).strip() for path in paths})
 
 
 def parse(text: str) -> list[UsbDevice]:

@@ -11,7 +11,7 @@ from __future__ import annotations
 import contextlib
 import json
 
-from kvmha.host import CommandError, CommandMissing
+from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.policy.networks import vlan_bridges
 from kvmha.tools.network.guest_networks import LINKS, OVS
 
@@ -19,7 +19,6 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from kvmha.host import Host
 
 TIMEOUT_S = 20.0
 

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-TIMEOUT = 5.0
-"""Seconds, for a table of any size that a node should have."""
-
 OK_CODES = (0, 1)
 """conntrack(8) exits with 1 where nothing matched, and where it failed; what it says tells them apart."""
 

@@ -4,16 +4,12 @@ from __future__ import annotations
 
 import contextlib
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host, read_or_empty
 from kvmha.policy.networks import vlan_bridges
 from kvmha.policy.networks.cut_networks import INNER_PORTS, why_network_cut
 from kvmha.policy.networks.network_links import Link
 from kvmha.store.file_row import File
 from kvmha.store.files import EXPECTED_UPLINKS, UPLINKS
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.host import Host
 
 LINKS = "/sys/class/net"
 
@@ -73,10 +69,7 @@ def read_stp_delay_s(host: Host, bridge: Link, *, timeout: float) -> int:
 
 def read_number(host: Host, path: str) -> int:
     """Return the number in a file of the kernel; 0 without that file."""
-    try:
-        return int(host.read(path) or 0)
-    except OSError:
-        return 0
+    return int(read_or_empty(host, path) or 0)
 
 
 def query_interfaces(host: Host, condition: str, timeout: float) -> set[str]:

@@ -7,7 +7,7 @@ Invariant: a port comes back with its VLANs and its isolation, or not at all. On
 
 from __future__ import annotations
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 from kvmha.policy.networks import vlan_bridges
 from kvmha.record import Record
 from kvmha.store.files import PORT_VLANS
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
     from xml.etree.ElementTree import Element
 
-    from kvmha.host import Host
     from kvmha.policy.networks.network_links import Link
 
 VLAN_FLAGS = {"PVID": "pvid", "Egress Untagged": "untagged"}

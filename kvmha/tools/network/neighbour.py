@@ -218,8 +218,7 @@ def _icmp_socket(name: str) -> _socket.socket:
     ears = _socket.socket(_socket.AF_INET6, _socket.SOCK_RAW | _socket.SOCK_CLOEXEC, _ICMPV6)
     try:
         # RFC 3542, section 3.2: a set bit keeps a type out.
-        blocked = bytearray(b"\xff" * 32)
-        words = list(struct.unpack("=8I", blocked))
+        words = [0xFFFFFFFF] * 8
         for kind in (_SOLICITATION, _ADVERTISEMENT):
             words[kind >> 5] &= ~(1 << (kind & 31)) & 0xFFFFFFFF
         ears.setsockopt(_ICMPV6, _ICMP6_FILTER, struct.pack("=8I", *words))

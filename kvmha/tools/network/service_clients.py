@@ -47,8 +47,7 @@ class ProbeTarget(Record):
 def parse_target(text: str) -> ProbeTarget:
     """Read ``GUEST=tcp://HOST:PORT`` or ``GUEST=HOST:PORT``. Raises UserError."""
     name, _, place = text.partition("=")
-    place = place[len("tcp://") :] if place.startswith("tcp://") else place
-    host, _, port = place.rpartition(":")
+    host, _, port = place.removeprefix("tcp://").rpartition(":")
     if not name or not host or not port.isdecimal() or not 0 < int(port) < 65536:
         raise UserError(
             f"--watch: invalid service: {text} (expected GUEST=tcp://HOST:PORT, as web1=tcp://192.0.2.7:80)"

@@ -10,9 +10,8 @@ from kvmha.policy.imports.foreign_machine import SourceError
 SMALL = 0x20000
 LARGE = 0x84000
 
-# The headers of the firmware volume and of its variables, and where these end (OvmfPkg/VarStore.fdf.inc).
+# The header of the firmware volume, and where its variables end (OvmfPkg/VarStore.fdf.inc).
 HEADER = 0x48
-STORE_HEADER = 0x1C
 SMALL_STORE = 0xE000
 LARGE_STORE = 0x40000
 

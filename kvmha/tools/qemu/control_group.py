@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import re
 
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import Host, read_or_empty
 
 MACHINE = re.compile(r"/(?:machine-)?qemu-\d+-([^/\n]+?)\.(?:scope|libvirt-qemu)(?:/|$)", re.MULTILINE)
 """A domain's group, with systemd and without (libvirt.org/cgroups.html).
@@ -42,10 +40,7 @@ def is_of_other_service(host: Host, pid: int) -> bool:
 
 
 def _read(host: Host, pid: int) -> str:
-    try:
-        return host.read(f"/proc/{pid}/cgroup").replace("\\x2d", "-")
-    except OSError:
-        return ""
+    return read_or_empty(host, f"/proc/{pid}/cgroup").replace("\\x2d", "-")
 
 
 def _keep_alphanumerics(name: str) -> str:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 
 from kvmha import COPY_MARK
-from kvmha.host import CommandError
+from kvmha.host import CommandError, Host
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
+    from typing import Any
 
-    from kvmha.host import Host
 
 PROGRAM = "qemu-img"
 
@@ -26,23 +26,33 @@ def probe_argv(path: str) -> tuple[str, ...]:
     return (PROGRAM, "info", "-U", "--output=json", path)
 
 
-def parse_format(out: str) -> str:
-    """Return the format that ``info`` found, as QEMU calls it; empty where it does not tell."""
+def _parse_object(out: str) -> dict[str, Any]:
+    """Return the JSON object that a command has printed; an empty one for any other text."""
     import json
 
     try:
         info = json.loads(out)
     except ValueError:
-        return ""
-    return str(info.get("format", "")) if isinstance(info, dict) else ""
+        return {}
+    return info if isinstance(info, dict) else {}
+
+
+def _parse_number(out: str, key: str) -> int:
+    try:
+        return int(_parse_object(out).get(key, 0))
+    except (ValueError, TypeError):
+        return 0
+
+
+def parse_format(out: str) -> str:
+    """Return the format that ``info`` found, as QEMU calls it; empty where it does not tell."""
+    return str(_parse_object(out).get("format", ""))
 
 
 def parse_backing(out: str) -> str:
     """Return another file that an image's data are in, as ``info`` found it; empty for one that stands by itself."""
-    import json
-
+    info = _parse_object(out)
     try:
-        info = json.loads(out)
         details = info.get("format-specific", {}).get("data", {})
         extents = (extent["filename"] for extent in details.get("extents", ()))
         names = (info.get("full-backing-filename"), info.get("backing-filename"), details.get("data-file"), *extents)
@@ -53,10 +63,8 @@ def parse_backing(out: str) -> str:
 
 def parse_bitmaps(out: str) -> tuple[str, ...]:
     """Return the names of the lists of written blocks that are kept in an image, as ``info`` found them."""
-    import json
-
     try:
-        details = json.loads(out)["format-specific"]["data"]
+        details = _parse_object(out)["format-specific"]["data"]
         return tuple(str(bitmap["name"]) for bitmap in details.get("bitmaps", ()))
     except (ValueError, KeyError, TypeError, AttributeError):
         return ()
@@ -64,32 +72,21 @@ def parse_bitmaps(out: str) -> tuple[str, ...]:
 
 def has_snapshots(out: str, *, except_prefix: str) -> bool:
     """Tell whether there are snapshots in an image, as ``info`` found them, other than those whose names begin so."""
-    import json
-
+    snapshots = _parse_object(out).get("snapshots", ())
     try:
-        return any(not snapshot["name"].startswith(except_prefix) for snapshot in json.loads(out).get("snapshots", ()))
+        return any(not snapshot["name"].startswith(except_prefix) for snapshot in snapshots)
     except (ValueError, KeyError, AttributeError):
         return False
 
 
 def parse_size(out: str) -> int:
     """Return the size in bytes of the disk in an image, as ``info`` found it; 0 where it does not tell."""
-    import json
-
-    try:
-        return int(json.loads(out)["virtual-size"])
-    except (ValueError, KeyError, TypeError):
-        return 0
+    return _parse_number(out, "virtual-size")
 
 
 def is_encrypted(out: str) -> bool:
     """Tell whether an image needs a key, as ``info`` found it."""
-    import json
-
-    try:
-        return bool(json.loads(out).get("encrypted"))
-    except (ValueError, AttributeError):
-        return False
+    return bool(_parse_object(out).get("encrypted"))
 
 
 def map_argv(path: str, image_format: str) -> tuple[str, ...]:
@@ -133,12 +130,7 @@ def measure_argv(image_format: str, *image: str) -> tuple[str, ...]:
 
 def parse_required(out: str) -> int:
     """Return the bytes that ``measure`` has found; 0 where it does not tell."""
-    import json
-
-    try:
-        return int(json.loads(out)["required"])
-    except (ValueError, KeyError, TypeError):
-        return 0
+    return _parse_number(out, "required")
 
 
 def parse_error(errors: str) -> str:
@@ -295,15 +287,11 @@ def overlay_path(config: str) -> str:
     return f"{os.path.splitext(config)[0]}.qcow2"
 
 
-def overlay_argv(base: str, base_format: str, path: str) -> tuple[str, ...]:
-    """Return the command that makes a qcow2 image on top of a base; QEMU 6.1 and later want the base's format."""
-    return (PROGRAM, "create", "-q", "-f", "qcow2", "-F", base_format, "-b", base, path)
-
-
 def make_overlay(host: Host, base: str, path: str, timeout: float) -> None:
     """Make or replace a qcow2 image at ``path``, on top of a base. Raises CommandError."""
     done = host.run(*probe_argv(base), timeout=timeout)
     base_format = parse_format(done.out)
     if not base_format:
         raise CommandError(done.argv, f"did not print the format of {base}")
-    host.run(*overlay_argv(base, base_format, path), timeout=timeout)
+    # QEMU 6.1 and later want the base's format.
+    host.run(PROGRAM, "create", "-q", "-f", "qcow2", "-F", base_format, "-b", base, path, timeout=timeout)

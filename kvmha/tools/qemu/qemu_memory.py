@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from kvmha.host import Host, read_or_empty
 from kvmha.policy.guests import start_checks
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from kvmha.host import Host
 
 TICKS = 100
 """Ticks a second, in which proc(5) gives times; the kernel shows this number to programs on every architecture."""
@@ -28,8 +28,7 @@ def parse_guest_kib(arguments: tuple[str, ...]) -> int:
     size_kib = 0
     for option, value in zip(arguments, arguments[1:]):
         if option == "-m":
-            size = value.partition(",")[0]
-            size = (size[len("size=") :] if size.startswith("size=") else size).lower()
+            size = value.partition(",")[0].removeprefix("size=").lower()
             number, unit = (size[:-1], size[-1]) if size[-1:] in _UNITS else (size, "m")
             if number.isdigit():
                 size_kib = int(number) * _UNITS[unit]
@@ -38,11 +37,7 @@ def parse_guest_kib(arguments: tuple[str, ...]) -> int:
 
 def resident_kib(host: Host, pid: int) -> int:
     """Return what a process holds of the node's memory, huge pages included; 0 for one that has ended."""
-    try:
-        text = host.read(f"/proc/{pid}/status")
-    except OSError:
-        return 0
-    rows = (line.partition(":") for line in text.splitlines())
+    rows = (line.partition(":") for line in read_or_empty(host, f"/proc/{pid}/status").splitlines())
     sizes = {name: rest.split()[0] for name, _, rest in rows if name in ("VmRSS", "HugetlbPages") and rest.split()}
     return sum(int(size) for size in sizes.values() if size.isdigit())
 
@@ -56,10 +51,7 @@ def guest_rss_kib(host: Host, pid: int) -> int | None:
     size = parse_guest_kib(host.cmdline(pid))
     if not 0 < size <= LARGEST_KIB:
         return None
-    try:
-        return parse_mapping_rss(host.read(f"/proc/{pid}/smaps"), size)
-    except OSError:
-        return None
+    return parse_mapping_rss(read_or_empty(host, f"/proc/{pid}/smaps"), size)
 
 
 def parse_mapping_rss(text: str, size_kib: int) -> int | None:

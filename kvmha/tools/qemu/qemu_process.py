@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from kvmha.host import UNREADABLE, CommandTimeout
+from kvmha.host import UNREADABLE, CommandTimeout, Host, Process, read_or_empty
 from kvmha.policy.guests.guest import GUEST_MARK, NO_ROOM_MARK, SHUTDOWN_MARK, GuestIdentity, GuestState
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-    from kvmha.host import Host, Process
 
 STATUS_FOLDER = "/run/libvirt/qemu"
 """Where libvirt's QEMU driver keeps the status of active domains, monolithic and modular daemons alike."""
@@ -188,11 +187,8 @@ def find_marked_guest(host: Host, resource: str) -> GuestIdentity | None:
     The mark names the guest's UUID too, so that a definition which was copied for another guest does not count.
     """
     for name in host.list_names(STATUS_FOLDER):
-        try:
-            text = host.read(f"{STATUS_FOLDER}/{name}") if name.endswith(".xml") else ""
-        except OSError:
-            continue
-        element = _find_mark(text)
+        text = read_or_empty(host, f"{STATUS_FOLDER}/{name}") if name.endswith(".xml") else ""
+        element = _find_tag(text, GUEST_MARK)
         status = parse_status(text) if _attribute(element, "name") == resource else None
         process_guest = _identify(host, status.pid) if status is not None and status.pid else None
         if process_guest is not None and process_guest.uuid == _attribute(element, "uuid"):
@@ -205,7 +201,7 @@ def parse_drbd_mark(xml: str) -> tuple[str, str, list[str]]:
 
     A mark that was copied from the definition of another guest does not count.
     """
-    element = _find_mark(xml)
+    element = _find_tag(xml, GUEST_MARK)
     if f"<uuid>{_attribute(element, 'uuid')}</uuid>" not in xml:
         return "", "", []
     return _attribute(element, "name"), _attribute(element, "source"), _attribute(element, "drbd_resources").split()
@@ -213,22 +209,22 @@ def parse_drbd_mark(xml: str) -> tuple[str, str, list[str]]:
 
 def parse_disks_mark(xml: str) -> str:
     """Return the digest of the disks that the source of a migration knew as those of the guest's definition."""
-    return _attribute(_find_mark(xml), "disks_digest")
+    return _attribute(_find_tag(xml, GUEST_MARK), "disks_digest")
 
 
 def parse_no_room_mark(xml: str) -> dict[str, str]:
     """Return what NO_ROOM_MARK says; nothing for a guest without it."""
-    element = _find_mark(xml, NO_ROOM_MARK)
+    element = _find_tag(xml, NO_ROOM_MARK)
     return {name: _attribute(element, name) for name in ("pool", "part", "free")} if element else {}
 
 
 def parse_shutdown_mark(xml: str) -> str:
     """Return the step that SHUTDOWN_MARK names; nothing for a guest without it."""
-    return _attribute(_find_mark(xml, SHUTDOWN_MARK), "step")
+    return _attribute(_find_tag(xml, SHUTDOWN_MARK), "step")
 
 
-def _find_mark(text: str, mark: str = GUEST_MARK) -> str:
-    start = text.find(f"<{mark} ")
+def _find_tag(text: str, name: str) -> str:
+    start = text.find(f"<{name} ")
     return text[start : text.find(">", start)] if start >= 0 else ""
 
 
@@ -243,9 +239,7 @@ def parse_operation(text: str) -> str:
 
 def parse_job_attribute(text: str, name: str) -> str:
     """Return an attribute of that element, such as the ``phase`` of a migration; empty if there is none."""
-    private = text.partition("<domain ")[0]
-    start = private.find("<job ")
-    return _attribute(private[start : private.find(">", start)], name) if start >= 0 else ""
+    return _attribute(_find_tag(text.partition("<domain ")[0], "job"), name)
 
 
 def read_operation(host: Host, guest: GuestIdentity) -> tuple[GuestState, str] | None:
@@ -285,10 +279,7 @@ def read_disks(host: Host, guest: GuestIdentity) -> str:
 
 def read_status_xml(host: Host, guest: GuestIdentity) -> str:
     """Return the whole status file of a guest; nothing where it cannot be read."""
-    try:
-        return host.read(f"{STATUS_FOLDER}/{guest.name}.xml")
-    except OSError:
-        return ""
+    return read_or_empty(host, f"{STATUS_FOLDER}/{guest.name}.xml")
 
 
 def read_status_time(host: Host, guest: GuestIdentity) -> float:
@@ -321,10 +312,7 @@ def parse_agent_channel(text: str) -> str:
 
 def read_agent_channel(host: Host, name: str) -> str:
     """Return the same for a guest of this node, by its name; nothing also where it cannot be read."""
-    try:
-        return parse_agent_channel(host.read(f"{STATUS_FOLDER}/{name}.xml"))
-    except OSError:
-        return ""
+    return parse_agent_channel(read_status_xml(host, GuestIdentity(name=name)))
 
 
 def read_agent_connection(host: Host, guest: GuestIdentity, pid: int) -> str:
@@ -345,12 +333,7 @@ def read_agent_connection(host: Host, guest: GuestIdentity, pid: int) -> str:
 
 def monitor_path(host: Host, guest: GuestIdentity) -> str:
     """Return the socket at which QEMU serves its monitor, as libvirt noted it; nothing where it noted none."""
-    try:
-        text = host.read(f"{STATUS_FOLDER}/{guest.name}.xml")
-    except OSError:
-        return ""
-    start = text.find("<monitor ")
-    return _read_path(text[start : text.find(">", start)]) if start >= 0 else ""
+    return _read_path(_find_tag(read_status_xml(host, guest), "monitor"))
 
 
 def _read_path(element: str) -> str:
@@ -364,10 +347,7 @@ def is_main_loop_waiting(host: Host, pid: int, process: Process | None) -> bool:
     """Tell whether QEMU's main thread waits for something else than events just now (proc_pid_wchan(5))."""
     if process is not None and process.state == "D":
         return True
-    try:
-        function = host.read(f"/proc/{pid}/wchan")
-    except OSError:
-        return False
+    function = read_or_empty(host, f"/proc/{pid}/wchan")
     return any(part in function for part in WAITS)
 
 
@@ -437,8 +417,7 @@ def may_be_qemu(exe: str) -> bool:
     QEMU goes by many names, so what is not known to be something else may be it, and so may what cannot be told. A
     script that wraps QEMU hands the arguments on, and is itself known by the process id that libvirt noted.
     """
-    name = exe[: -len(" (deleted)")] if exe.endswith(" (deleted)") else exe
-    return name.rpartition("/")[2].rstrip("0123456789.-") not in NOT_QEMU
+    return exe.removesuffix(" (deleted)").rpartition("/")[2].rstrip("0123456789.-") not in NOT_QEMU
 
 
 def is_process_of_guest(host: Host, pid: int, guest: GuestIdentity) -> bool:
@@ -541,14 +520,5 @@ def _attribute(element: str, name: str) -> str:
 
 def _guest_name(option: str) -> str:
     """Return NAME of ``guest=NAME,debug-threads=on``; QEMU's option syntax doubles a comma inside a value."""
-    value = option[len("guest=") :] if option.startswith("guest=") else option
-    name = []
-    pieces = value.split(",")
-    position = 0
-    while position < len(pieces):
-        name.append(pieces[position])
-        if position + 2 < len(pieces) and pieces[position + 1] == "":
-            position += 2
-            continue
-        break
-    return ",".join(name)
+    # No argument has a NUL of its own.
+    return option.removeprefix("guest=").replace(",,", "\0").partition(",")[0].replace("\0", ",")

@@ -2,11 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.host import CommandError, CommandTimeout
-
-TYPE_CHECKING = False
-if TYPE_CHECKING:
-    from kvmha.host import Host
+from kvmha.host import CommandError, CommandTimeout, Host
 
 TIMEOUT = 2.0
 """Seconds for a conversation. A monitor that somebody else holds accepts the connection and says nothing."""

@@ -7,7 +7,7 @@ and while has-work sees the same. So a change during the run ends the rest too.
 
 from __future__ import annotations
 
-from kvmha.host import Host
+from kvmha.host import Host, read_or_empty
 
 FOLDER = "/run/kvmha"
 
@@ -45,10 +45,7 @@ class TimerRest:
             return
 
     def _read_seen(self) -> str:
-        try:
-            return self._host.read(f"{FOLDER}/{self._timer}.seen")
-        except OSError:
-            return ""
+        return read_or_empty(self._host, f"{FOLDER}/{self._timer}.seen")
 
 
 def is_resting(host: Host, timer: str, seen: str, now: int) -> bool:
