@@ -171,11 +171,8 @@ def add_sample(course: Course, sample: MigrationSample) -> Course:
     """Return the course with one more sample; samples that come late or twice change nothing for the worse."""
     last = course.last
     has_moved = last is None or sample.processed_mib != last.processed_mib or sample.round != last.round
-    changes = Course(
-        downtime_ms=course.downtime_ms,
+    changes = course.replace(
         round=max(course.round, sample.round),
-        lowest_mib=course.lowest_mib,
-        stalls=course.stalls,
         heard_at=max(course.heard_at, sample.at) if has_moved else course.heard_at,
         last=sample,
         is_post_copy=course.is_post_copy or sample.is_post_copy,
@@ -196,21 +193,16 @@ def next_step(course: Course, schedule: Schedule, limits: MigrationLimits, *, at
     """Return the next step, ``at`` seconds after the migration began; the deadline holds without any sample, too."""
     is_over = at + LOOK_INTERVAL_S >= limits.deadline_s
     if course.is_post_copy:
-        return (
-            MigrationStep(act=LEAVE, reason="its memory was still being copied (post-copy)")
-            if is_over
-            else MigrationStep(act=WAIT)
-        )
+        if is_over:
+            return MigrationStep(act=LEAVE, reason="its memory was still being copied (post-copy)")
+        return MigrationStep(act=WAIT)
     if is_over:
         return MigrationStep(act=ABORT, reason=f"it had not finished after {at:.0f} s{_describe_progress(course)}")
     if course.last is None:
         silent_s = at - course.heard_at
-        is_lost = silent_s >= schedule.silence_s
-        return (
-            MigrationStep(act=ABORT, reason=f"the target did not answer for {silent_s:.0f} s")
-            if is_lost
-            else MigrationStep(act=WAIT)
-        )
+        if silent_s >= schedule.silence_s:
+            return MigrationStep(act=ABORT, reason=f"the target did not answer for {silent_s:.0f} s")
+        return MigrationStep(act=WAIT)
     # Where libvirt itself says nothing, nothing is known of the bytes.
     silent_s = course.last.at - course.heard_at
     if silent_s >= schedule.silence_s:
@@ -219,14 +211,11 @@ def next_step(course: Course, schedule: Schedule, limits: MigrationLimits, *, at
     if why:
         return MigrationStep(act=POST_COPY, reason=f"{why}{_describe_progress(course)}")
     allowed = _allowed_downtime_ms(schedule, limits, stalls=course.stalls, at=at)
+    stalled = f"{course.stalls} rounds made no progress{_describe_progress(course)}"
     if allowed > course.downtime_ms:
-        return MigrationStep(
-            act=RAISE,
-            downtime_ms=allowed,
-            reason=f"{course.stalls} rounds made no progress{_describe_progress(course)}",
-        )
+        return MigrationStep(act=RAISE, downtime_ms=allowed, reason=stalled)
     if _is_hopeless(course, schedule, limits):
-        return MigrationStep(act=ABORT, reason=f"{course.stalls} rounds made no progress{_describe_progress(course)}")
+        return MigrationStep(act=ABORT, reason=stalled)
     return MigrationStep(act=WAIT)
 
 

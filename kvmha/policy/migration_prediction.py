@@ -178,8 +178,6 @@ def _forced_end(
     stalled = schedule.post_copy_stalls + 1
     late = min(limits.deadline_s * schedule.post_copy_after, limits.deadline_s - post_copy_s(memory, speed))
     over_at = max(min(round_s * stalled, late), round_s) if limits.may_post_copy else limits.deadline_s
-    if limits.may_post_copy and not schedule.throttle_initial:
-        return POST_COPY, math.ceil(over_at / round_s), over_at + round_s, 0.0
     if schedule.throttle_initial:
         # QEMU notices after two rounds, and every two more add one step (migration/ram.c).
         throttle = schedule.throttle_initial

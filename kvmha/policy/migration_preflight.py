@@ -7,22 +7,23 @@ there before any memory flows, and a move that fails then leaves the guest runni
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from kvmha.policy.cluster import manual_bans
 from kvmha.policy.guests.guest_state import PAUSED_BY_IO_ERROR
 from kvmha.policy.hosts.processors import format_features
 from kvmha.policy.migration import migration_path
 from kvmha.policy.migration.migration_devices import (
     ALLOWS,
-    COLD,
     DEPENDS,
     FORBIDS,
-    LIVE,
-    REFUSED,
     RULES_OUT,
-    MigrationEffect,
     MigrationReason,
-    MigrationVerdict,
+    combine_reasons,
     judge_devices,
+    make_reason,
+    make_refusal,
+    sort_reasons,
 )
 from kvmha.policy.migration.preflight_context import (
     BACKUP,
@@ -94,103 +95,90 @@ def judge_migration(view: PreflightContext) -> Preflight:
     # What rules a move out has the scheduler plan none, and says why.
     if not any(reason.effect == RULES_OUT for reason in reasons):
         reasons += _placement_reasons(view)
-    order = {RULES_OUT: 0, FORBIDS: 1, DEPENDS: 2, ALLOWS: 3}
-    reasons.sort(key=lambda reason: (order[reason.effect], reason.code, reason.said))
-    effects = {reason.effect for reason in reasons}
-    verdict: MigrationVerdict = REFUSED if RULES_OUT in effects else COLD if FORBIDS in effects else LIVE
+    ordered = sort_reasons(reasons)
+    verdict = combine_reasons(ordered)
     source = view.guest.nodes[0] if len(view.guest.nodes) == 1 else ""
-    return Preflight(guest=view.guest.name, source=source, target=view.target, verdict=verdict, reasons=tuple(reasons))
+    return Preflight(guest=view.guest.name, source=source, target=view.target, verdict=verdict, reasons=ordered)
 
 
-def _cluster_reasons(view: PreflightContext) -> list[MigrationReason]:
+def _cluster_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
     guest = view.guest
     target = view.target
-    reasons = []
     place = next((node for node in view.places if node.name == target), None)
     if not view.is_quorate:
-        reasons.append(_make_refusal("no-quorum", "the cluster has no quorum: nothing migrates"))
+        yield make_refusal("no-quorum", "the cluster has no quorum: nothing migrates")
     if len(guest.nodes) != 1:
         where = "nowhere" if not guest.nodes else f"on {', '.join(guest.nodes)}"
-        reasons.append(_make_refusal("not-running", about(guest.name, f"active {where} (expected one node)")))
+        yield make_refusal("not-running", about(guest.name, f"active {where} (expected one node)"))
     elif guest.nodes == (target,):
-        reasons.append(_make_refusal("already-there", f"{guest.name} already runs on {target}"))
+        yield make_refusal("already-there", f"{guest.name} already runs on {target}")
     if place is None or not place.is_online:
-        reasons.append(_make_refusal("target-offline", f"{target} is not online in the cluster"))
+        yield make_refusal("target-offline", f"{target} is not online in the cluster")
     elif place.is_standby:
-        reasons.append(_make_refusal("target-standby", f"{target} is in standby"))
+        yield make_refusal("target-standby", f"{target} is in standby")
     elif place.is_maintenance:
-        reasons.append(
-            _make_refusal("target-maintenance", f"{target} is in maintenance: the cluster starts nothing there")
-        )
+        yield make_refusal("target-maintenance", f"{target} is in maintenance: the cluster starts nothing there")
     elif place.is_banned:
         remedy = manual_bans.advise_clearing(guest.name, target) if place.has_manual_ban else ""
         problem = f"a constraint bans {guest.name} from {target}"
-        reasons.append(_make_refusal("target-banned", with_remedy(problem, remedy)))
-    reasons += [
-        _make_refusal("fencing-pending", f"{node.name} is to be fenced: until then it is not known what runs there")
-        for node in view.places
-        if node.is_unclean
-    ]
+        yield make_refusal("target-banned", with_remedy(problem, remedy))
+    for node in view.places:
+        if node.is_unclean:
+            message = f"{node.name} is to be fenced: until then it is not known what runs there"
+            yield make_refusal("fencing-pending", message)
     if not guest.is_managed:
         message = about(guest.name, "not managed, so the cluster does not move it (maintenance, or is-managed=false)")
-        reasons.append(_make_refusal("not-managed", message))
+        yield make_refusal("not-managed", message)
     if guest.state == PAUSED_BY_IO_ERROR:
         message = with_remedy(
             f"{guest.name} is {guest.state} of its disk: libvirt does not migrate it, and it cannot shut down",
             "free some space or repair the storage first",
             advise(f"kvmha guest stop {guest.name} --force", "cuts its power"),
         )
-        reasons.append(_make_refusal("io-error", message))
+        yield make_refusal("io-error", message)
     elif guest.state not in ("running", "blocked", PAUSED_FOR_ROOM):
-        reasons.append(
-            _reason("not-well", FORBIDS, f"{guest.name} is {guest.state} (only a running guest migrates live)")
-        )
+        yield make_reason("not-well", FORBIDS, f"{guest.name} is {guest.state} (only a running guest migrates live)")
     if guest.remark:
-        reasons.append(_reason("remark", DEPENDS, f"its monitor reports: {guest.remark}"))
+        yield make_reason("remark", DEPENDS, f"its monitor reports: {guest.remark}")
     if guest.is_moving:
-        reasons.append(_make_refusal("moving", f"{guest.name} is already migrating to another node"))
-    reasons += _job_reasons(guest)
+        yield make_refusal("moving", f"{guest.name} is already migrating to another node")
+    yield from _job_reasons(guest)
     if not guest.is_movable:
-        reasons.append(
-            _reason(
-                "not-allowed",
-                FORBIDS,
-                "allow-migrate is off: the cluster stops the guest and starts it on the target",
-            )
+        yield make_reason(
+            "not-allowed",
+            FORBIDS,
+            "allow-migrate is off: the cluster stops the guest and starts it on the target",
         )
     if guest.mode == "cold":
-        reasons.append(_reason("mode-cold", FORBIDS, "migration_mode=cold: no live migration"))
+        yield make_reason("mode-cold", FORBIDS, "migration_mode=cold: no live migration")
     if guest.is_movable and guest.mode != "cold" and not guest.keeps_running:
         message = "an aborted migration ends in a restart: migrate_to lacks on-fail=block"
-        reasons.append(_reason("abort-restarts", DEPENDS, message))
-    return reasons
+        yield make_reason("abort-restarts", DEPENDS, message)
 
 
-def _job_reasons(guest: MigratingGuest) -> list[MigrationReason]:
+def _job_reasons(guest: MigratingGuest) -> Iterator[MigrationReason]:
     """Return what libvirt does with the guest, or keeps of it, that stands against a move."""
-    reasons = []
     if guest.snapshots:
         message = (
             f"{guest.name} has {guest.snapshots} snapshots, and libvirt migrates no guest that has any "
             "(virsh snapshot-delete --metadata removes the entry and keeps the data)"
         )
-        reasons.append(_reason("snapshots", FORBIDS, message, snapshots=guest.snapshots))
+        yield make_reason("snapshots", FORBIDS, message, snapshots=guest.snapshots)
     if guest.job == BACKUP and guest.keeps_backup:
         message = f"{guest.name} is being backed up, and stays until the backup has ended (backup_on_move=refuse)"
-        reasons.append(_reason(BACKUP, FORBIDS, message))
+        yield make_reason(BACKUP, FORBIDS, message)
     elif guest.job == BACKUP:
         message = f"{guest.name} is being backed up, and a migration aborts the backup (backup_on_move=abort)"
-        reasons.append(_reason(BACKUP, DEPENDS, message))
+        yield make_reason(BACKUP, DEPENDS, message)
     elif guest.job:
         message = about(guest.name, f"a {guest.job} is under way, and a migration waits for its end")
-        reasons.append(_reason("job", DEPENDS, message))
+        yield make_reason("job", DEPENDS, message)
     for disk in guest.busy_disks:
         message = f"{disk} is being backed up, copied or committed, and libvirt does not migrate {guest.name} meanwhile"
-        reasons.append(_reason("disk-busy", FORBIDS, message))
-    return reasons
+        yield make_reason("disk-busy", FORBIDS, message)
 
 
-def _placement_reasons(view: PreflightContext) -> list[MigrationReason]:
+def _placement_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
     guest = view.guest.name
     target = view.target
     placing = view.placing
@@ -204,70 +192,62 @@ def _placement_reasons(view: PreflightContext) -> list[MigrationReason]:
             if placing.held_by
             else advise(f"kvmha whatif migrate {guest} {target}", "shows more")
         )
-        return [
-            _make_refusal(
-                "not-followed", about(guest, f"if asked to move it to {target}, the cluster would {where}: " + why)
-            )
-        ]
-    reasons = []
+        message = about(guest, f"if asked to move it to {target}, the cluster would {where}: " + why)
+        yield make_refusal("not-followed", message)
+        return
     if placing.how not in ("", "migrate") and view.guest.is_movable and view.guest.mode != "cold":
         message = about(
             guest,
             f"the cluster would stop it and start it on {target} instead of migrating it "
             "live, because a resource that it is ordered after would be moved or restarted",
         )
-        reasons.append(_reason("not-live", FORBIDS, message))
+        yield make_reason("not-live", FORBIDS, message)
     if placing.also:
         message = f"the cluster would also {', '.join(placing.also)}"
-        reasons.append(_reason(TOUCHES, DEPENDS, message))
+        yield make_reason(TOUCHES, DEPENDS, message)
     if placing.later and placing.later != (target,):
         message = about(
             guest,
             f"from {target} the cluster moves it on to {', '.join(placing.later)}: a "
             "constraint prefers that by more than its resource-stickiness",
         )
-        reasons.append(_reason(RETURNS, DEPENDS, message))
-    return reasons
+        yield make_reason(RETURNS, DEPENDS, message)
 
 
-def _target_reasons(view: PreflightContext) -> list[MigrationReason]:
+def _target_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
     there = view.there
     here = view.here
     target = view.target
-    reasons = []
     if there.silence:
         if any(place.name == target and not place.is_online for place in view.places):
             # That is said already.
-            return []
+            return
         if any(refusal in there.silence for refusal in LOGIN_REFUSALS):
-            return [
-                _make_refusal("login-refused", f"{target}: libvirt refuses the login of this node: {there.silence}")
-            ]
-        return [_make_refusal("libvirt-silent", f"{target}: libvirt does not answer: {there.silence}")]
+            yield make_refusal("login-refused", f"{target}: libvirt refuses the login of this node: {there.silence}")
+        else:
+            yield make_refusal("libvirt-silent", f"{target}: libvirt does not answer: {there.silence}")
+        return
     if there.has_copy:
-        reasons.append(_make_refusal("copy-there", f"{target}: already has a copy of {view.guest.name}"))
+        yield make_refusal("copy-there", f"{target}: already has a copy of {view.guest.name}")
     elif there.has_copy is None:
-        reasons.append(
-            _make_refusal("copy-unknown", f"{target}: not known whether it already has a copy of {view.guest.name}")
-        )
+        yield make_refusal("copy-unknown", f"{target}: not known whether it already has a copy of {view.guest.name}")
     if view.definition_error:
-        reasons.append(_make_refusal("definition", f"{target} {view.definition_error}"))
-    reasons += [_make_refusal("start-needs", f"{target} {obstacle}") for obstacle in view.obstacles]
-    reasons += _processor_reasons(view)
+        yield make_refusal("definition", f"{target} {view.definition_error}")
+    yield from (make_refusal("start-needs", f"{target} {obstacle}") for obstacle in view.obstacles)
+    yield from _processor_reasons(view)
     if there.machine_missing:
         message = f"{target}: QEMU does not have the machine type {there.machine_missing}"
-        reasons.append(_make_refusal("machine-missing", message))
+        yield make_refusal("machine-missing", message)
     for code, name, ours, theirs in (
         ("qemu-older", "QEMU", here.qemu_version, there.qemu_version),
         ("libvirt-older", "libvirt", here.version, there.version),
     ):
         if ours and theirs and theirs < ours:
             message = f"{target}: {name} is older: {_format_version(theirs)}, and here {_format_version(ours)}"
-            reasons.append(_reason(code, DEPENDS, message, ours=ours, theirs=theirs))
-    return reasons
+            yield make_reason(code, DEPENDS, message, ours=ours, theirs=theirs)
 
 
-def _processor_reasons(view: PreflightContext) -> list[MigrationReason]:
+def _processor_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
     there = view.there
     target = view.target
     changes = view.there.cpu_changes
@@ -275,29 +255,28 @@ def _processor_reasons(view: PreflightContext) -> list[MigrationReason]:
         advise(f"kvmha guest set {view.guest.name} cpu=cluster", "gives it what all nodes have")
         + ", from its next start on"
     )
-    reasons = []
     if there.cpu == LESS:
         names = f": {format_features(changes.lacks)}" if changes.lacks else ""
         message = with_remedy(f"{target}: its processor lacks features that the guest has{names}", remedy)
-        reasons.append(_reason("cpu-incompatible", FORBIDS, message))
+        yield make_reason("cpu-incompatible", FORBIDS, message)
     elif changes.is_updated:
         message = (
             f"{target}: a newer microcode, kernel or QEMU adds {format_features(changes.adds)} to the guest's "
             "processor, so it migrates back only once this node has them too"
         )
-        reasons.append(_reason("cpu-updated", DEPENDS, message))
+        yield make_reason("cpu-updated", DEPENDS, message)
     elif changes.adds:
         message = with_remedy(
             f"{target}: its processor has more features, {format_features(changes.adds)}, and a guest with its "
             "host's own processor migrates safely only between equal ones",
             remedy,
         )
-        reasons.append(_reason("cpu-differs", FORBIDS, message))
+        yield make_reason("cpu-differs", FORBIDS, message)
     elif changes.other_vendor:
         message = f"{target}: its processor is of another vendor, {changes.other_vendor}: not every guest survives that"
-        reasons.append(_reason("cpu-vendor", DEPENDS, message))
+        yield make_reason("cpu-vendor", DEPENDS, message)
     elif there.cpu is None:
-        reasons.append(_reason("cpu-unknown", DEPENDS, f"{target}: its processor could not be compared"))
+        yield make_reason("cpu-unknown", DEPENDS, f"{target}: its processor could not be compared")
     ours = view.here.qemu_version
     theirs = there.qemu_version
     libvirt = there.version
@@ -307,54 +286,50 @@ def _processor_reasons(view: PreflightContext) -> list[MigrationReason]:
             f"{_format_version(ours)}, because its QEMU adds the feature ht (after one start there, it migrates "
             "among upgraded nodes)"
         )
-        reasons.append(_reason("cpu-ht", FORBIDS, message))
-    return reasons
+        yield make_reason("cpu-ht", FORBIDS, message)
 
 
-def _capacity_reasons(view: PreflightContext) -> list[MigrationReason]:
+def _capacity_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
     guest = view.guest
     there = view.there
     target = view.target
-    reasons: list[MigrationReason] = []
     if there.silence:
-        return reasons
+        return
     huge = sum(guest.huge_pages_mib.values())
     if guest.memory_mib and there.free_mib is not None:
         short = guest.memory_mib - huge - there.free_mib
         if short > 0:
             message = f"{target}: short of {format_mib(short)} for {guest.name} ({format_mib(there.free_mib)} free)"
-            reasons.append(_make_refusal("memory-short", message, need=guest.memory_mib - huge, free=there.free_mib))
+            yield make_refusal("memory-short", message, need=guest.memory_mib - huge, free=there.free_mib)
     elif guest.memory_mib:
-        reasons.append(_reason("memory-unknown", DEPENDS, f"{target}: its free memory is not known"))
+        yield make_reason("memory-unknown", DEPENDS, f"{target}: its free memory is not known")
     for size, need in sorted(guest.huge_pages_mib.items()):
         free = there.free_pages_mib.get(size)
         if free is not None and free < need:
             message = f"{target}: short of {format_mib(need - free)} in huge pages of {size} KiB for {guest.name}"
-            reasons.append(_make_refusal("huge-pages-short", message, need=need, free=free))
+            yield make_refusal("huge-pages-short", message, need=need, free=free)
     if there.moves:
         message = f"{target}: {there.moves} other migrations are under way, and share the path"
-        reasons.append(_reason("moves-under-way", DEPENDS, message, moves=there.moves))
+        yield make_reason("moves-under-way", DEPENDS, message, moves=there.moves)
     for name, libvirt in (("the source", view.here), (target, there)):
         if libvirt.steal_percent is not None and libvirt.steal_percent > STEAL_LIMIT:
             message = about(name, f"loses {libvirt.steal_percent:.0f} % of its processor time to its own host")
-            reasons.append(_reason("steal", DEPENDS, message, percent=libvirt.steal_percent))
-    return reasons
+            yield make_reason("steal", DEPENDS, message, percent=libvirt.steal_percent)
 
 
-def _device_reasons(view: PreflightContext) -> list[MigrationReason]:
+def _device_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
     there = view.there
     target = view.target
     known_bridges = there.bridges
     known_networks = there.networks
-    reasons = []
     for reason, device in ((judge_devices((device,))[0], device) for device in view.guest.devices):
         if device.kind == "interface-bridge" and known_bridges is not None:
             if find_needed(device.name, known_bridges) not in known_bridges:
-                reasons.append(_make_refusal("bridge-missing", f"{target}: no bridge {device.name}"))
+                yield make_refusal("bridge-missing", f"{target}: no bridge {device.name}")
             continue
         if device.kind == "interface-network" and known_networks is not None:
             if device.name not in known_networks:
-                reasons.append(_make_refusal("network-missing", f"{target}: no active network {device.name}"))
+                yield make_refusal("network-missing", f"{target}: no active network {device.name}")
             continue
         if device.kind.startswith("cpu-") and reason.effect == DEPENDS and there.cpu in (SAME, MORE):
             continue
@@ -362,25 +337,20 @@ def _device_reasons(view: PreflightContext) -> list[MigrationReason]:
             continue
         if device.kind == "disk-block" and any(disk.name in device.name for disk in view.drbd):
             continue
-        reasons.append(reason)
-    return reasons
+        yield reason
 
 
-def _disk_reasons(view: PreflightContext) -> list[MigrationReason]:
-    reasons = [
-        _reason(
-            "disk-local",
-            FORBIDS,
-            f"{path} is on {kind}, which one node at a time can mount: {view.target} has another file "
-            "there, or none (it moves with downtime along with that file system, or with "
-            "--copy-disks)",
-        )
-        for path, kind in sorted(view.local_files.items())
-        if path not in view.own_disks
-    ]
+def _disk_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
+    for path, kind in sorted(view.local_files.items()):
+        if path not in view.own_disks:
+            message = (
+                f"{path} is on {kind}, which one node at a time can mount: {view.target} has another file "
+                "there, or none (it moves with downtime along with that file system, or with --copy-disks)"
+            )
+            yield make_reason("disk-local", FORBIDS, message)
     for path in view.own_disks:
         message = f"{path}: {view.target} has another disk there, or none (--copy-disks takes a file along)"
-        reasons.append(_make_refusal("disk-local", message))
+        yield make_refusal("disk-local", message)
     for path in view.absent_files:
         remedy = f"put it there, or remove it from {view.guest.name}; if it is a CD, eject it"
         remedy = (
@@ -388,7 +358,7 @@ def _disk_reasons(view: PreflightContext) -> list[MigrationReason]:
             if path.startswith("/dev/drbd")
             else remedy
         )
-        reasons.append(_make_refusal("disk-absent", with_remedy(f"{view.target}: no {path}", remedy)))
+        yield make_refusal("disk-absent", with_remedy(f"{view.target}: no {path}", remedy))
     if view.missing_hook:
         message = with_remedy(
             f"{view.target}: no {view.missing_hook}, which promotes the disks in a live migration",
@@ -399,61 +369,47 @@ def _disk_reasons(view: PreflightContext) -> list[MigrationReason]:
                 condition="install kvmha there again, then run",
             ),
         )
-        reasons.append(_reason("drbd-hook", FORBIDS, message))
-    reasons += [_make_refusal("drbd-differs", doubt) for doubt in view.doubts]
+        yield make_reason("drbd-hook", FORBIDS, message)
+    yield from (make_refusal("drbd-differs", doubt) for doubt in view.doubts)
     for disk in view.drbd:
         if not disk.is_connected:
             message = f"{disk.name}: not connected to {view.target}, so the two replicas would diverge"
-            reasons.append(_make_refusal("drbd-disconnected", message))
+            yield make_refusal("drbd-disconnected", message)
         elif disk.disk_there != "UpToDate":
             message = f"{disk.name}: {disk.disk_there} on {view.target} (expected UpToDate)"
-            reasons.append(_make_refusal("drbd-not-current", message))
+            yield make_refusal("drbd-not-current", message)
         else:
-            reasons.append(_reason("drbd-ready", ALLOWS, f"{disk.name}: connected, and UpToDate on {view.target}"))
-    return reasons
+            yield make_reason("drbd-ready", ALLOWS, f"{disk.name}: connected, and UpToDate on {view.target}")
 
 
-def _network_reasons(view: PreflightContext) -> list[MigrationReason]:
+def _network_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
     if view.target not in view.cut_nodes:
-        return []
+        return
     usable = (node.name for node in view.places if node.is_online and not (node.is_standby or node.is_banned))
     has_other = bool({*usable, *view.guest.nodes} - view.cut_nodes.keys())
     message = f"{view.target}: {view.guest.name} could not be reached there: {view.cut_nodes[view.target]}"
-    return [_reason("network-cut", RULES_OUT if has_other else DEPENDS, message)]
+    yield make_reason("network-cut", RULES_OUT if has_other else DEPENDS, message)
 
 
-def _spanning_tree_reasons(view: PreflightContext) -> list[MigrationReason]:
-    reasons = []
+def _spanning_tree_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
     for bridge, delay_s in view.stp_delays_s.items():
         message = f"{view.target}: {bridge} runs spanning tree, which cuts {view.guest.name} off for up to {delay_s} s"
-        reasons.append(_reason("spanning-tree", DEPENDS, message, seconds=delay_s))
-    return reasons
+        yield make_reason("spanning-tree", DEPENDS, message, seconds=delay_s)
 
 
-def _path_reasons(view: PreflightContext) -> list[MigrationReason]:
+def _path_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
     guest = view.guest
-    reasons = list(
-        migration_path.judge_path(
-            view.path,
-            guest=guest.name,
-            source=guest.nodes[0] if len(guest.nodes) == 1 else "",
-            target=view.target,
-            memory_mib=guest.memory_mib,
-            limit_s=guest.limit_s,
-        )
+    yield from migration_path.judge_path(
+        view.path,
+        guest=guest.name,
+        source=guest.nodes[0] if len(guest.nodes) == 1 else "",
+        target=view.target,
+        memory_mib=guest.memory_mib,
+        limit_s=guest.limit_s,
     )
     if view.guest.transport == "tcp":
         message = "migration_transport=tcp is neither encrypted nor authenticated (use tls, or ssh as a dedicated user)"
-        reasons.append(_reason("path-clear", DEPENDS, message))
-    return reasons
-
-
-def _make_refusal(code: str, message: str, **numbers: float) -> MigrationReason:
-    return _reason(code, RULES_OUT, message, **numbers)
-
-
-def _reason(code: str, effect: MigrationEffect, message: str, **numbers: float) -> MigrationReason:
-    return MigrationReason(code=code, effect=effect, said=message, numbers=numbers)
+        yield make_reason("path-clear", DEPENDS, message)
 
 
 def _format_version(number: int) -> str:

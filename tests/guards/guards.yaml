@@ -3559,8 +3559,8 @@ new-replica-end-not-copied:
 migration-to-doubtful-replica:
   harm: a guest migrates to a replica that is empty beyond 1 TiB
   file: policy/migration_preflight.py
-  text: 'for doubt in view.doubts]'
-  instead: 'for doubt in ()]'
+  text: 'for doubt in view.doubts)'
+  instead: 'for doubt in ())'
   tests:
     - sim/test_replica_comparison.py::test_a_large_disk_of_an_earlier_release_does_not_migrate_until_it_is_compared
 

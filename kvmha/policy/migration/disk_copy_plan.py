@@ -6,7 +6,7 @@ stands on another file, or is not a plain file, is refused. A file that others m
 
 from __future__ import annotations
 
-from kvmha.policy.migration.migration_devices import RULES_OUT, MigrationReason
+from kvmha.policy.migration.migration_devices import MigrationReason, make_refusal
 from kvmha.policy.values.units import MIB
 from kvmha.record import Record
 
@@ -56,16 +56,16 @@ def plan_disk_copy(view: DiskCopyContext) -> DiskCopyPlan:
     reasons: list[MigrationReason] = []
     if not view.is_on_source:
         message = f"{view.guest}: its disks can only be copied by a command that runs on {view.source}"
-        reasons.append(_make_refusal("not-on-source", message))
+        reasons.append(make_refusal("not-on-source", message))
     if view.has_definition is False:
-        reasons.append(_make_refusal("definition-missing", f"{view.target}: no definition of {view.guest}"))
+        reasons.append(make_refusal("definition-missing", f"{view.target}: no definition of {view.guest}"))
     for file in view.files:
         reasons += _file_reasons(file, view.target)
     going = tuple(file for file in view.files if not (file.is_read_only and file.is_there))
     reasons += _storage_reasons(going, view)
     if not going and not reasons:
         message = f"{view.guest}: nothing to copy: it has no disk file that {view.target} lacks"
-        reasons.append(_make_refusal("nothing-to-copy", message))
+        reasons.append(make_refusal("nothing-to-copy", message))
     return DiskCopyPlan(files=() if reasons else going, reasons=tuple(reasons))
 
 
@@ -74,10 +74,10 @@ def _file_reasons(file: DiskFile, target: str) -> list[MigrationReason]:
         message = (
             f"{file.path}: a {file.kind} and not a regular file (create one of that size on {target} and copy it there)"
         )
-        return [_make_refusal("no-file", message)]
+        return [make_refusal("no-file", message)]
     if file.backing:
         return [
-            _make_refusal(
+            make_refusal(
                 "has-backing",
                 f"{file.path}: has the backing file {file.backing} (merge the two files into one image first)",
             )
@@ -87,9 +87,9 @@ def _file_reasons(file: DiskFile, target: str) -> list[MigrationReason]:
             f"{target}: already has a file {file.path} (a shared disk needs no --copy-disks; remove "
             "what another guest or an earlier migration left)"
         )
-        return [_make_refusal("file-there", message)]
+        return [make_refusal("file-there", message)]
     if file.is_there is None:
-        return [_make_refusal("unknown-there", f"{target}: cannot check whether {file.path} exists there already")]
+        return [make_refusal("unknown-there", f"{target}: cannot check whether {file.path} exists there already")]
     return []
 
 
@@ -101,7 +101,7 @@ def _storage_reasons(files: tuple[DiskFile, ...], view: DiskCopyContext) -> list
         if free is not None:
             needs[free] = needs.get(free, 0) + min(file.allocated, file.size)
     return [
-        _make_refusal(
+        make_refusal(
             "storage-short",
             f"{view.target}: short of {(need - free) / MIB:.0f} MiB for the disks of {view.guest} "
             f"({free / MIB:.0f} MiB free)",
@@ -111,7 +111,3 @@ def _storage_reasons(files: tuple[DiskFile, ...], view: DiskCopyContext) -> list
         for free, need in sorted(needs.items())
         if need > free
     ]
-
-
-def _make_refusal(code: str, message: str, **numbers: float) -> MigrationReason:
-    return MigrationReason(code=code, effect=RULES_OUT, said=message, numbers=numbers)

@@ -10,6 +10,7 @@ migration blockers (migrate_add_blocker, 7.2).
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final, Literal
 
 from kvmha.record import Record
@@ -116,6 +117,21 @@ DEVICE_EFFECTS: dict[str, tuple[MigrationEffect, str]] ={
 }  # fmt: skip
 
 
+def make_reason(code: str, effect: MigrationEffect, message: str, **numbers: float) -> MigrationReason:
+    """Return a finding of a preflight."""
+    return MigrationReason(code=code, effect=effect, said=message, numbers=numbers)
+
+
+def make_refusal(code: str, message: str, **numbers: float) -> MigrationReason:
+    """Return a finding that rules a move out."""
+    return make_reason(code, RULES_OUT, message, **numbers)
+
+
+def sort_reasons(reasons: Iterable[MigrationReason]) -> tuple[MigrationReason, ...]:
+    """Return reasons with the gravest first."""
+    return tuple(sorted(reasons, key=lambda reason: (-EFFECTS.index(reason.effect), reason.code, reason.said)))
+
+
 def judge_devices(devices: tuple[GuestDevice, ...]) -> tuple[MigrationReason, ...]:
     """Return what each device and setting means for a move, the gravest first."""
     reasons = []
@@ -123,7 +139,7 @@ def judge_devices(devices: tuple[GuestDevice, ...]) -> tuple[MigrationReason, ..
         effect, sentence = DEVICE_EFFECTS.get(device.kind, UNKNOWN)
         name = f"{device.name} " if device.name else ""
         reasons.append(MigrationReason(code=device.kind, effect=effect, said=f"{name}{sentence}"))
-    return tuple(sorted(reasons, key=lambda reason: (-EFFECTS.index(reason.effect), reason.code, reason.said)))
+    return sort_reasons(reasons)
 
 
 def combine_reasons(reasons: tuple[MigrationReason, ...]) -> MigrationVerdict:

@@ -8,7 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.policy.migration.migration_devices import ALLOWS, DEPENDS, FORBIDS, MigrationEffect, MigrationReason
+from kvmha.policy.migration.migration_devices import (
+    ALLOWS,
+    DEPENDS,
+    FORBIDS,
+    MigrationReason,
+    make_reason,
+)
 from kvmha.record import Record
 
 
@@ -52,41 +58,41 @@ def judge_path(
             f"{guest}: copying its memory takes {takes:.0f} s at {path.speed_mib_s:.0f} MiB/s "
             f"({path.speed_from}), and the migration has {limit_s:.0f} s"
         )
-        reasons.append(_reason("path-slow", DEPENDS, message, seconds=takes, limit=limit_s))
+        reasons.append(make_reason("path-slow", DEPENDS, message, seconds=takes, limit=limit_s))
     elif path.speed_mib_s:
         message = f"the path carries {path.speed_mib_s:.0f} MiB/s: {path.speed_from}"
-        reasons.append(_reason("path-speed", ALLOWS, message, speed=path.speed_mib_s))
+        reasons.append(make_reason("path-speed", ALLOWS, message, speed=path.speed_mib_s))
     return tuple(reasons)
 
 
 def _address_reasons(path: MigrationPath, guest: str, source: str) -> Iterator[MigrationReason]:
     if path.unknown_host:
         message = f"{source}: no address known for {path.unknown_host}, where the memory of {guest} would go"
-        yield _reason("address-unknown", FORBIDS, message)
+        yield make_reason("address-unknown", FORBIDS, message)
 
 
 def _mtu_reasons(path: MigrationPath, target: str) -> Iterator[MigrationReason]:
     if path.mtu is None or path.carries_mtu is None:
         return
     if path.carries_mtu:
-        yield _reason("mtu-carried", ALLOWS, f"packets of {path.mtu} bytes reach {target}", mtu=path.mtu)
+        yield make_reason("mtu-carried", ALLOWS, f"packets of {path.mtu} bytes reach {target}", mtu=path.mtu)
         return
     message = (
         f"packets of {path.mtu} bytes, the MTU of {path.device}, do not reach {target}, and small ones "
         "do: the guest's memory would get stuck"
     )
-    yield _reason("mtu-blocked", FORBIDS, message, mtu=path.mtu)
+    yield make_reason("mtu-blocked", FORBIDS, message, mtu=path.mtu)
 
 
 def _login_reasons(path: MigrationPath, source: str, target: str) -> Iterator[MigrationReason]:
     if path.tried_from and source and path.tried_from != source:
         message = f"{target}: a login from {source} was not tested, only from {path.tried_from}"
-        yield _reason("login-untried", DEPENDS, message)
+        yield make_reason("login-untried", DEPENDS, message)
     elif path.tried_from:
         how = path.transport or "libvirt's default"
-        yield _reason("login-tried", ALLOWS, f"{target}: libvirt accepts the login of {path.tried_from} ({how})")
+        yield make_reason("login-tried", ALLOWS, f"{target}: libvirt accepts the login of {path.tried_from} ({how})")
     if path.tls_problem:
-        yield _reason("tls", FORBIDS if path.is_tls_expired else DEPENDS, path.tls_problem)
+        yield make_reason("tls", FORBIDS if path.is_tls_expired else DEPENDS, path.tls_problem)
 
 
 def _post_copy_reasons(path: MigrationPath, target: str) -> Iterator[MigrationReason]:
@@ -99,8 +105,4 @@ def _post_copy_reasons(path: MigrationPath, target: str) -> Iterator[MigrationRe
         )
     else:
         message = f"post-copy needs {wanted}, which could not be read"
-    yield _reason("post-copy-faults", DEPENDS, message)
-
-
-def _reason(code: str, effect: MigrationEffect, message: str, **numbers: float) -> MigrationReason:
-    return MigrationReason(code=code, effect=effect, said=message, numbers=numbers)
+    yield make_reason("post-copy-faults", DEPENDS, message)
