@@ -10,6 +10,7 @@ import pytest
 
 from kvmha.host import Host
 from kvmha.policy import quorum
+from kvmha.policy.quorum.votes import FFSPLIT, LMS, choose_part_for_device, effective_rules
 from tests import policy_invariants
 
 pytestmark = pytest.mark.covers("kvmha/cluster/whatif/", "kvmha/policy/")
@@ -132,7 +133,7 @@ def differences_of_predictions(folder, cases, *, is_cold=False):
 
 def starts(votes, options) -> bool:
     voters = tuple(quorum.Voter(name=f"n{n}", nodeid=n, votes=v) for n, v in enumerate(votes, 1))
-    return not quorum.effective_rules(quorum.QuorumSettings(voters=voters, **options)).refusal
+    return not effective_rules(quorum.QuorumSettings(voters=voters, **options)).refusal
 
 
 @pytest.fixture(autouse=True)
@@ -165,7 +166,7 @@ def test_so_are_nodes_with_different_votes(tmp_path):
 
 @pytest.mark.parametrize("count", [2, pytest.param(3, marks=pytest.mark.slow), pytest.param(4, marks=pytest.mark.slow)])
 def test_nodes_that_boot_into_parts_are_judged_as_votequorum_judges_them(tmp_path, count):
-    devices = [{"device": quorum.VotingDevice(algorithm=quorum.LMS, votes=votes)} for votes in (None, 1)]
+    devices = [{"device": quorum.VotingDevice(algorithm=LMS, votes=votes)} for votes in (None, 1)]
     cases = [
         ([1] * count, options, parts)
         for options in (*OPTIONS, *devices, *({**each, "wait_for_all": True} for each in devices))
@@ -175,17 +176,17 @@ def test_nodes_that_boot_into_parts_are_judged_as_votequorum_judges_them(tmp_pat
     assert differences_of_predictions(tmp_path, cases, is_cold=True) == []
 
 
-@pytest.mark.parametrize("algorithm", [quorum.FFSPLIT, quorum.LMS])
+@pytest.mark.parametrize("algorithm", [FFSPLIT, LMS])
 def test_the_votes_of_a_device_count_as_those_of_a_node_would_that_is_with_the_part_of_its_choice(tmp_path, algorithm):
     """As the simulated device never votes, a node stands in for it."""
     cases = []
     for count in (2, 3):
-        device = quorum.VotingDevice(algorithm=algorithm, votes=1 if algorithm == quorum.FFSPLIT else count - 1)
+        device = quorum.VotingDevice(algorithm=algorithm, votes=1 if algorithm == FFSPLIT else count - 1)
         voters = tuple(quorum.Voter(name=f"n{n}", nodeid=n) for n in range(1, count + 1))
         for parts in partitions(list(range(1, count + 1))):
             names = [[f"n{n}" for n in part] for part in parts]
             judged = quorum.judge_split(quorum.QuorumSettings(voters=voters, device=device), names)
-            chosen = quorum.choose_part_for_device(judged.rules, names)
+            chosen = choose_part_for_device(judged.rules, names)
             ours = {n: int(v.part.is_quorate) for v, part in zip(judged.parts, parts) for n in part}
             standing_in = [[*part, count + 1] if place == chosen else part for place, part in enumerate(parts)]
             standing_in += [[count + 1]] if chosen is None else []

@@ -414,7 +414,7 @@ class Facts(Record):
 
     def wanted_timeouts(self, guest: GuestFacts) -> timing.GuestTimeouts:
         """Return the timeouts to give a guest."""
-        return timing.guest_timeouts(**self._timeout_inputs(guest))
+        return self.least_timeouts(guest).round_up()
 
     def least_timeouts(self, guest: GuestFacts) -> timing.GuestTimeouts:
         """Return the shortest timeouts with which a guest works."""

@@ -14,8 +14,9 @@ from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.host import Host
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.guests import start_files
-from kvmha.policy.guests.start_files import CLOCK_AHEAD_S, FRESH_S
+from kvmha.policy.guests.start_files import FRESH_S
 from kvmha.policy.hosts.node_facts import GuestDefinition, NodeFacts, parse_node_facts
+from kvmha.policy.values.units import CLOCK_AHEAD_S
 from kvmha.record import Record
 from kvmha.store.attributes import NODE_FACTS, START_FILES
 from kvmha.tools.corosync import corosync_conf

@@ -177,7 +177,7 @@ def why_not_started(snapshot: ClusterSnapshot, resource: Resource) -> str:
     if hold := find_hold(snapshot, resource.name):
         return with_remedy(hold.describe(snapshot.at), hold.remedy)
     unclean = [node.name for node in snapshot.nodes if node.is_unclean]
-    if unclean and snapshot.is_fencing_on and not any(start_obstacles(snapshot, resource.name)):
+    if unclean and snapshot.is_fencing_on and not any(_judge_nodes(snapshot, resource.name)):
         return f"it waits until {', '.join(unclean)} is fenced"
     by_name = {other.name: other for other in snapshot.resources}
     for name in resource.requires:
@@ -202,11 +202,6 @@ def explain_no_start(snapshot: ClusterSnapshot, name: str) -> tuple[str, str]:
     if not _has_usable(snapshot):
         return NOT_STARTED, "no node is online and may run it"
     return NO_PLACE if any(is_room for _, is_room in obstacles) else NOT_STARTED, "; ".join(t for t, _ in obstacles)
-
-
-def start_obstacles(snapshot: ClusterSnapshot, name: str) -> Iterator[str]:
-    """Yield what speaks against each node that is up."""
-    return (text for text, _ in _judge_nodes(snapshot, name))
 
 
 def _judge_nodes(snapshot: ClusterSnapshot, name: str) -> Iterator[tuple[str, bool]]:

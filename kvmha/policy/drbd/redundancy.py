@@ -11,7 +11,7 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from kvmha.policy.drbd.replica import HealthLevel
+    from kvmha.policy.drbd.replica import Health, HealthLevel
 
 
 class Redundancy(Record):
@@ -28,11 +28,9 @@ class Redundancy(Record):
     sentence: str
 
 
-def judge_redundancy(
-    replica: Replica, *, suspended_for: float = 0.0, patience: float = 60.0, split: tuple[str, ...] = ()
-) -> Redundancy:
+def judge_redundancy(replica: Replica, *, split: tuple[str, ...] = ()) -> Redundancy:
     """Judge it; ``split`` are the peers that DRBD has found to have been written apart from this node."""
-    judged = judge_health(replica, suspended_for=suspended_for, patience=patience, split=split)
+    judged = judge_health(replica, suspended_for=0.0, patience=60.0, split=split)
     has_disk = not replica.is_client
     peers = [peer for peer in replica.peers if not peer.is_client]
     copies = int(replica.is_up_to_date) + sum(peer.is_up_to_date for peer in peers)
@@ -42,32 +40,21 @@ def judge_redundancy(
         copies=copies,
         wanted=int(has_disk) + len(peers),
         is_split=any(peer.name in split for peer in replica.peers),
-        sentence=f"{replica.resource}: {_describe_copies(replica, peers, split, copies, judged.level, judged.reasons)}",
+        sentence=f"{replica.resource}: {_describe_copies(replica, peers, split, copies, judged)}",
     )
 
 
-def _describe_copies(
-    replica: Replica,
-    peers: list[Peer],
-    split: tuple[str, ...],
-    copies: int,
-    level: HealthLevel,
-    reasons: tuple[str, ...],
-) -> str:
-    if level == WELL:
-        return (
-            f"{_count_copies(copies)}, in sync"
-            if copies > 1
-            else f"{_count_copies(copies)}, and no other is configured"
-        )
+def _describe_copies(replica: Replica, peers: list[Peer], split: tuple[str, ...], copies: int, health: Health) -> str:
+    if health.level == WELL:
+        return f"{_count_copies(copies)}, {'in sync' if copies > 1 else 'and no other is configured'}"
     parts = [_count_copies(copies)]
     if not replica.is_client and not replica.is_up_to_date:
         parts.append(f"this node's own is {_worst_disk(replica)}")
     parts += [_describe_peer(peer, is_split=peer.name in split) for peer in peers if not _is_peer_well(peer)]
     if replica.suspended != "no":
         parts.append(f"its I/O is suspended ({replica.suspended})")
-    if len(parts) == 1 and reasons:
-        parts.append(reasons[0])
+    if len(parts) == 1 and health.reasons:
+        parts.append(health.reasons[0])
     return "; ".join(parts)
 
 

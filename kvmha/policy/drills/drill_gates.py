@@ -6,7 +6,7 @@ harm is done to a node only where the others have room for its guests, and are p
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 
 from kvmha.policy import placement, quorum
 from kvmha.policy.backups import backup_plan
@@ -78,28 +78,27 @@ def check_gates(
     """Return the gates of a drill on a node: for one that takes the node away, and one that interrupts what runs there,
     where a stop that fails afterwards takes the node away as well.
     """
-    return tuple(_check_all(snapshot, around, target, takes_node=takes_node, may_harm=may_harm or takes_node))
-
-
-def _check_all(
-    snapshot: ClusterSnapshot, around: DrillContext, target: str, *, takes_node: bool, may_harm: bool
-) -> Iterator[Gate]:
-    yield _nodes_gate(snapshot)
-    yield _rest_gate(snapshot)
-    yield _drills_gate(around.drills)
-    yield _migration_gate(snapshot, around)
-    yield check_quorum(snapshot, target if takes_node else "")
-    yield check_disks(snapshot)
+    gates = [
+        _nodes_gate(snapshot),
+        _rest_gate(snapshot),
+        _drills_gate(around.drills),
+        _migration_gate(snapshot, around),
+        check_quorum(snapshot, target if takes_node else ""),
+        check_disks(snapshot),
+    ]
     if takes_node:
-        yield _place_gate(target, around.here)
-    if may_harm:
-        yield _room_gate(snapshot)
-        yield _fencing_gate(snapshot, target, around)
+        gates.append(_place_gate(target, around.here))
+    if may_harm or takes_node:
+        gates += (_room_gate(snapshot), _fencing_gate(snapshot, target, around))
     if around.backup is not None:
-        yield _backup_gate(around.backup)
+        gates.append(_backup_gate(around.backup))
     if around.window:
-        yield _window_gate(around.window, around.minute)
-    yield _reach_gate(around.unreached)
+        gates.append(_window_gate(around.window, around.minute))
+    return (*gates, _reach_gate(around.unreached))
+
+
+def _closed(name: str, said: str, remedy: str) -> Gate:
+    return Gate(name=name, is_open=False, said=said, remedy=remedy)
 
 
 def join_gates(judgements: Iterable[tuple[Gate, ...]]) -> tuple[Gate, ...]:
@@ -114,15 +113,10 @@ def join_gates(judgements: Iterable[tuple[Gate, ...]]) -> tuple[Gate, ...]:
 def _nodes_gate(snapshot: ClusterSnapshot) -> Gate:
     away = [node.name for node in snapshot.members if not node.is_usable]
     if len(snapshot.members) < 2:
-        return Gate(name=NODES, is_open=False, said="only one node", remedy="a drill needs another node that goes on")
+        return _closed(NODES, "only one node", "a drill needs another node that goes on")
     if away:
         message = f"{', '.join(away)} cannot run anything now"
-        return Gate(
-            name=NODES,
-            is_open=False,
-            said=message,
-            remedy="bring all nodes back first; " + advise("kvmha status", "says more"),
-        )
+        return _closed(NODES, message, "bring all nodes back first; " + advise("kvmha status", "says more"))
     return Gate(name=NODES, is_open=True, said="all nodes can run guests")
 
 
@@ -141,23 +135,17 @@ def _rest_gate(snapshot: ClusterSnapshot) -> Gate:
     problems = [*busy, *find_failures(snapshot), *blocked, *idle, *loose]
     if problems:
         message = "; ".join(problems[:3]) + (" ..." if len(problems) > 3 else "")
-        return Gate(
-            name=REST,
-            is_open=False,
-            said=message,
-            remedy="wait for its end, or fix it and clear the failure as kvmha status says",
-        )
+        return _closed(REST, message, "wait for its end, or fix it and clear the failure as kvmha status says")
     return Gate(name=REST, is_open=True, said="nothing failed, nothing is under way")
 
 
 def _drills_gate(drills: Mapping[str, str]) -> Gate:
     if drills:
         message = "; ".join(f"{drill} is run from {node}" for node, drill in sorted(drills.items()))
-        return Gate(
-            name=DRILLS,
-            is_open=False,
-            said=message,
-            remedy="wait for its end, or end it with "
+        return _closed(
+            DRILLS,
+            message,
+            "wait for its end, or end it with "
             + advise("kvmha drill abort", node=min(drills), place=f"on {min(drills)}"),
         )
     return Gate(name=DRILLS, is_open=True, said="no other node runs a drill")
@@ -169,7 +157,7 @@ def _reach_gate(unreached: Mapping[str, str]) -> Gate:
         remedy = "let root log in there by ssh without a password, and install kvmha there"
         if all("timed out" in why for why in unreached.values()):
             remedy = "check its load and its network, and try again"
-        return Gate(name=REACH, is_open=False, said=message, remedy=remedy)
+        return _closed(REACH, message, remedy)
     return Gate(name=REACH, is_open=True, said="every node can be reached")
 
 
@@ -187,15 +175,10 @@ def _migration_gate(snapshot: ClusterSnapshot, around: DrillContext) -> Gate:
         ]
     if jobs:
         message = "; ".join(jobs[:3]) + (" ..." if len(jobs) > 3 else "")
-        return Gate(
-            name=MIGRATION,
-            is_open=False,
-            said=message,
-            remedy="wait for its end; see " + advise("kvmha tasks") + ", and virsh domjobinfo",
-        )
+        return _closed(MIGRATION, message, "wait for its end; see " + advise("kvmha tasks") + ", and virsh domjobinfo")
     if silent:
         message = f"{', '.join(silent)}: not known whether a guest is migrating"
-        return Gate(name=MIGRATION, is_open=False, said=message, remedy="see the gate reach")
+        return _closed(MIGRATION, message, "see the gate reach")
     return Gate(name=MIGRATION, is_open=True, said="no guest is migrating or being saved")
 
 
@@ -216,13 +199,11 @@ def _backup_gate(backup: BackupState) -> Gate:
 def check_quorum(snapshot: ClusterSnapshot, lost: str) -> Gate:
     """Return the gate that the nodes that are online have quorum, without one that is named."""
     if not snapshot.is_quorate:
-        return Gate(
-            name=QUORUM, is_open=False, said="the cluster has no quorum", remedy=advise("kvmha quorum", "shows why")
-        )
+        return _closed(QUORUM, "the cluster has no quorum", advise("kvmha quorum", "shows why"))
     settings, is_assumed = failover.quorum_settings(snapshot)
     left = [node.name for node in snapshot.members if node.is_online and node.name != lost]
     if is_assumed:
-        return Gate(name=QUORUM, is_open=False, said="no corosync.conf is known", remedy="run it on a node")
+        return _closed(QUORUM, "no corosync.conf is known", "run it on a node")
     device_alive = snapshot.is_device_alive is not False
     if not quorum.judge_split(settings, [left], device_alive=device_alive).parts[0].part.is_quorate:
         message = (
@@ -230,7 +211,7 @@ def check_quorum(snapshot: ClusterSnapshot, lost: str) -> Gate:
             if lost
             else "the nodes that are online would have no quorum"
         )
-        return Gate(name=QUORUM, is_open=False, said=message, remedy=advise("kvmha quorum", "shows who would go on"))
+        return _closed(QUORUM, message, advise("kvmha quorum", "shows who would go on"))
     return Gate(name=QUORUM, is_open=True, said=f"quorum remains with {', '.join(left)}")
 
 
@@ -247,15 +228,13 @@ def _room_gate(snapshot: ClusterSnapshot) -> Gate:
 def _fencing_gate(snapshot: ClusterSnapshot, target: str, around: DrillContext) -> Gate:
     now = around.now
     if not snapshot.is_fencing_on:
-        return Gate(
-            name=FENCING, is_open=False, said="fencing is off", remedy=fencing_levels.advise_fencing_on(snapshot)
-        )
+        return _closed(FENCING, "fencing is off", fencing_levels.advise_fencing_on(snapshot))
     node = snapshot.node(target)
     levels = level_proofs.judge_node(snapshot, node) if node is not None else ()
     failed = [proof for proof in levels if proof.state == level_proofs.FAILED]
     if failed and not around.tests_fencing:
         remedy = advise("kvmha status", "says how to prove it again")
-        return Gate(name=FENCING, is_open=False, said=level_proofs.describe_failure(failed[0]), remedy=remedy)
+        return _closed(FENCING, level_proofs.describe_failure(failed[0]), remedy)
     paths = [path for path in snapshot.fence_paths if path.target == target]
     if not paths and node is not None and node.has_watchdog_fencing:
         return _watchdog_gate(
@@ -272,7 +251,7 @@ def _watchdog_gate(target: str, *, is_proven: bool, around: DrillContext) -> Gat
     if is_proven or around.tests_fencing:
         return Gate(name=FENCING, is_open=True, said=f"its watchdog fences {target}")
     remedy = advise(f"kvmha drill run self-fencing --node {target} --destructive", "proves it")
-    return Gate(name=FENCING, is_open=False, said=f"the watchdog of {target} is not proven", remedy=remedy)
+    return _closed(FENCING, f"the watchdog of {target} is not proven", remedy)
 
 
 def check_disks(snapshot: ClusterSnapshot) -> Gate:
@@ -281,21 +260,21 @@ def check_disks(snapshot: ClusterSnapshot) -> Gate:
     short = [disk for disk in disks if len(snapshot.up_to_date_nodes(disk)) < 2]
     if short:
         message = f"{', '.join(short)}: not up to date on two nodes"
-        return Gate(name=DISKS, is_open=False, said=message, remedy=advise("kvmha drbd status", "shows the progress"))
+        return _closed(DISKS, message, advise("kvmha drbd status", "shows the progress"))
     return Gate(name=DISKS, is_open=True, said="every DRBD resource is up to date on two nodes")
 
 
 def _place_gate(target: str, here: str) -> Gate:
     if target == here:
         message = f"{target}: the drill is run from this node, which would go down with it"
-        return Gate(name=PLACE, is_open=False, said=message, remedy="run it on another node")
+        return _closed(PLACE, message, "run it on another node")
     return Gate(name=PLACE, is_open=True, said=f"the drill is run from {here}")
 
 
 def _window_gate(window: str, minute: int) -> Gate:
     span = parse_window(window)
     if span is None:
-        return Gate(name=WINDOW, is_open=False, said=f"invalid window: {window}", remedy="write it as 22:00-04:00")
+        return _closed(WINDOW, f"invalid window: {window}", "write it as 22:00-04:00")
     first, last = span
     is_in = (minute - first) % DAY_MIN < (last - first) % DAY_MIN
     message = f"it is {minute // 60:02d}:{minute % 60:02d}, and the window is {window}"

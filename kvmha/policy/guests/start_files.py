@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from kvmha.policy.values.formats import format_count
-from kvmha.policy.values.units import HOUR_S
+from kvmha.policy.values.units import CLOCK_AHEAD_S, HOUR_S
 from kvmha.store.attributes import LOCK_TIMES, START_FILES
 from kvmha.store.row import COMPACT
 
@@ -28,8 +28,6 @@ FRESH_S = 24 * HOUR_S
 RENEW_S = 12 * HOUR_S
 """The age at which a report is written again although it has not changed: every change makes Pacemaker plan again."""
 
-CLOCK_AHEAD_S = 60.0
-"""How far the clock of another node may be ahead of ours."""
 
 FILES_NAMED = 3
 """How many files are named for each guest."""

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 
 from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.values.formats import format_count
+from kvmha.policy.values.units import DAY_S
 from kvmha.record import Record
 from kvmha.remedy import advise
 
@@ -18,7 +19,6 @@ CERTIFICATES = "certificates"
 PATIENCE_S = 25.0
 """How long a link is dead before it is reported: after a boot one link comes up later than the other."""
 
-DAY_S = 86_400
 WARNING_DAYS = (90, 30, 7, 0)
 """Days before the end of a certificate at which there is an alert."""
 

@@ -5,24 +5,20 @@ Invariant: what is promised fits, by bins and not by sums; what is not known spe
 
 from __future__ import annotations
 
-from kvmha.policy.cluster.cluster_snapshot import INFINITY, ClusterSnapshot
-from kvmha.policy.placement.host_fit import FILES, HostChoice, find_missing_files, rank_hosts, reasons_against
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.placement.host_fit import FILES, find_missing_files, rank_hosts, reasons_against
 from kvmha.policy.placement.hosts_and_guests import (
     GuestDemand,
     HostCapacity,
     LossPlan,
     NPlusOne,
     PlacementCluster,
-    PlacementReason,
-    Remedy,
-    StrandedGuest,
 )
-from kvmha.policy.placement.loss_plans import PlacementIndex, list_losses, plan_loss, plan_losses
+from kvmha.policy.placement.loss_plans import PlacementIndex, plan_loss, plan_losses
 from kvmha.policy.placement.node_attributes import describe_unchecked
 from kvmha.policy.placement.remedies import find_remedies
 from kvmha.policy.placement.snapshot_input import (
     COUNTING_STRATEGIES,
-    Shortage,
     cluster_from_snapshot,
     find_shortages,
 )
@@ -30,24 +26,17 @@ from kvmha.policy.placement.snapshot_input import (
 __all__ = [
     "COUNTING_STRATEGIES",
     "FILES",
-    "INFINITY",
     "GuestDemand",
     "HostCapacity",
-    "HostChoice",
     "LossPlan",
     "NPlusOne",
     "PlacementCluster",
     "PlacementIndex",
-    "PlacementReason",
-    "Remedy",
-    "Shortage",
-    "StrandedGuest",
     "cluster_from_snapshot",
     "describe_unchecked",
     "find_missing_files",
     "find_remedies",
     "find_shortages",
-    "list_losses",
     "n_plus_one",
     "plan_loss",
     "plan_losses",

@@ -28,7 +28,6 @@ UTILIZATION = "utilization"
 UNAVAILABLE = "unavailable"
 BANNED = "banned"
 FILES = "files"
-NOTHING: Mapping[str, int] = {}
 
 
 def guest_usage(guest: GuestDemand, cluster: PlacementCluster) -> dict[str, int] | None:
@@ -201,7 +200,7 @@ class Bins:
             named = ", ".join(sorted(self.unknown[host]))
             message = f"the memory of {named}, which runs there, is not known"
             yield _reason(MEMORY_UNKNOWN, guest, room_of, message)
-        # Of a host whose memory is not known why_never says so, and no number would mean anything.
+        # Of a host whose memory is not known static_reasons says so, and no number would mean anything.
         lacks = {} if room_of.memory_mib is None else self.short(usage, host)
         for name, lack in lacks.items():
             left = self.left[host].get(name, 0)
@@ -278,7 +277,10 @@ def reasons_against(cluster: PlacementCluster, guest: str, host: str) -> tuple[P
         reasons += static_reasons(demand, place)
         reasons += bins.why_full(demand, host, bins.usages[member.name] or {})
         bins.put(member.name, host)
-    return tuple(_unique(reasons))
+    by_message: dict[str, PlacementReason] = {}
+    for reason in reasons:
+        by_message.setdefault(reason.said, reason)
+    return tuple(by_message.values())
 
 
 def find_missing_files(cluster: PlacementCluster, guest: str, *, without: str = "") -> tuple[PlacementReason, ...]:
@@ -330,11 +332,3 @@ def rank_hosts(cluster: PlacementCluster, guest: str) -> tuple[HostChoice, ...]:
     return tuple(
         sorted(choices, key=lambda choice: (bool(choice.reasons), -choice.score, -(choice.left_mib or 0), choice.host))
     )
-
-
-def _unique(reasons: list[PlacementReason]) -> Iterator[PlacementReason]:
-    messages = set()
-    for reason in reasons:
-        if reason.said not in messages:
-            messages.add(reason.said)
-            yield reason

@@ -13,7 +13,6 @@ from itertools import combinations
 from kvmha.policy.placement.host_fit import MEMORY, Bins, find_colocated, find_separations, host_room, static_reasons
 from kvmha.policy.placement.hosts_and_guests import (
     GuestDemand,
-    HostCapacity,
     LossPlan,
     NPlusOne,
     PlacementCluster,
@@ -121,8 +120,7 @@ def plan_loss(survey: PlacementIndex, lost: tuple[str, ...], *, steps: int = STE
     )
     placed = {member: host for name, host in packing.placed.items() for member in by_name[name].guests}
     # The bins are shared by all plans, and are left as they were found.
-    for name in packing.placed:
-        packer.take(name)
+    packer.clear()
     for guest, host in away:
         bins.put(guest, host)
     return LossPlan(lost=lost, placed=dict(sorted(placed.items())), stranded=stranded, is_proven=packing.is_proven)
@@ -136,8 +134,7 @@ def has_plan(survey: PlacementIndex, lost: tuple[str, ...], *, steps: int) -> bo
         bins.take(guest, host)
     packer = Packer(bins, survey.items([guest for guest, _ in away], lost), steps=steps)
     is_packed = packer.whole()
-    for name in list(packer.placed):
-        packer.take(name)
+    packer.clear()
     for guest, host in away:
         bins.put(guest, host)
     return is_packed
@@ -154,7 +151,7 @@ def explain_stranded(
     demand = need.replace(apart=tuple(sorted(survey.apart[guest])))
     reasons: list[PlacementReason] = []
     nearest: tuple[int, str] | None = None
-    survivors = sorted(_survivors(survey, lost), key=lambda host: host.name)
+    survivors = sorted((host for host in survey.cluster.hosts if host.name not in lost), key=lambda host: host.name)
     explained = survivors if is_full else survivors[:1]
     for host in explained:
         static = list(static_reasons(need, host))
@@ -167,7 +164,7 @@ def explain_stranded(
     if not reasons:
         message = (
             f"no node is left for {guest}"
-            if not _survivors(survey, lost)
+            if not survivors
             else f"{guest}: a guest that it is colocated with is on another node"
         )
         reasons = [PlacementReason(code="no-host", subject=guest, said=message)]
@@ -177,10 +174,6 @@ def explain_stranded(
         nearest="" if nearest is None else nearest[1],
         reasons=tuple(reasons),
     )
-
-
-def _survivors(survey: PlacementIndex, lost: tuple[str, ...]) -> list[HostCapacity]:
-    return [host for host in survey.cluster.hosts if host.name not in lost]
 
 
 def list_losses(cluster: PlacementCluster, depth: int) -> list[tuple[str, ...]]:

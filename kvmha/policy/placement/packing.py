@@ -64,7 +64,7 @@ class Packer:
             return False
         if all(self._place_best(item) for item in order):
             return True
-        self._clear()
+        self.clear()
         return bool(self._search(order))
 
     def pack(self) -> Packing:
@@ -73,7 +73,7 @@ class Packer:
         left = [item for item in order if not self._place_best(item)]
         if not left:
             return self._result((), is_proven=True)
-        self._clear()
+        self.clear()
         if not self._may_fit(order):
             return self._best_part(is_proven=True)
         is_packed = self._search(order)
@@ -83,7 +83,7 @@ class Packer:
 
     def _best_part(self, *, is_proven: bool) -> Packing:
         """Take the items in their worth, each if all that was taken before fits with it."""
-        self._clear()
+        self.clear()
         taken: list[PackingItem] = []
         left: list[str] = []
         for item in sorted(self.items.values(), key=_worthiest_first):
@@ -98,10 +98,10 @@ class Packer:
         before = dict(self.placed)
         if self.steps < 0 or not self._may_fit(wanted):
             return False
-        self._clear()
+        self.clear()
         if self._search(sorted(wanted, key=_largest_first)):
             return True
-        self._clear()
+        self.clear()
         for name, host in before.items():
             self._put(self.items[name], host)
         return False
@@ -143,7 +143,7 @@ class Packer:
             is_packed = self._search(wanted)
             if is_packed or is_packed is None:
                 return is_packed
-            self.take(item.name)
+            self._take(item.name)
         return False
 
     def _most_constrained(self, wanted: Sequence[PackingItem]) -> PackingItem:
@@ -187,15 +187,15 @@ class Packer:
             self.bins.put(guest, host)
         self.placed[item.name] = host
 
-    def take(self, name: str) -> None:
-        """Take an item out of its host again."""
+    def _take(self, name: str) -> None:
         host = self.placed.pop(name)
         for guest in self.items[name].guests:
             self.bins.take(guest, host)
 
-    def _clear(self) -> None:
+    def clear(self) -> None:
+        """Take all items out of their hosts again."""
         for name in list(self.placed):
-            self.take(name)
+            self._take(name)
 
     def _result(self, left: tuple[str, ...], *, is_proven: bool) -> Packing:
         return Packing(placed=dict(sorted(self.placed.items())), left_out=tuple(sorted(left)), is_proven=is_proven)

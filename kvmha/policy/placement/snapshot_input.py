@@ -5,7 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from kvmha.policy.cluster.cluster_snapshot import GUEST, INFINITY, ClusterSnapshot, Node, ReplicaScore, Resource
+from kvmha.policy.cluster.cluster_snapshot import (
+    GUEST,
+    INFINITY,
+    ClusterSnapshot,
+    Node,
+    ReplicaScore,
+    Resource,
+    add_scores,
+)
 from kvmha.policy.placement import node_attributes
 from kvmha.policy.placement.host_fit import CPUS, MEMORY, Bins
 from kvmha.policy.placement.hosts_and_guests import (
@@ -42,7 +50,7 @@ def cluster_from_snapshot(snapshot: ClusterSnapshot) -> PlacementCluster:
         if not preference.role or preference.role == "Started":
             own = scores.setdefault(preference.resource, {})
             # What the replicas say of a node is in ``replicas``, and is no wish and no ban.
-            own[preference.node] = _add_scores(own.get(preference.node, 0), 0 if preference.disk else preference.score)
+            own[preference.node] = add_scores(own.get(preference.node, 0), 0 if preference.disk else preference.score)
     paired = _guest_colocations(snapshot)
     disks = _disk_states(snapshot)
     kinds = node_attributes.announced_kinds(snapshot)
@@ -62,10 +70,6 @@ def cluster_from_snapshot(snapshot: ClusterSnapshot) -> PlacementCluster:
         utilization=_utilization_names(snapshot) if counts else (),
         server_rooms=list_dispensable(snapshot),
     )
-
-
-def _add_scores(one: int, other: int) -> int:
-    return -INFINITY if min(one, other) <= -INFINITY else min(one + other, INFINITY)
 
 
 def _utilization_names(snapshot: ClusterSnapshot) -> tuple[str, ...]:

@@ -119,7 +119,7 @@ def effective_rules(settings: QuorumSettings) -> QuorumRules:
             "the device's votes, and the others of its part have no quorum; lowest and highest serve a whole part"
         )
     two_node = settings.two_node
-    waits = settings.two_node if settings.wait_for_all is None else settings.wait_for_all
+    waits = _waits_for_all(settings)
     breaks_ties = settings.auto_tie_breaker
     if two_node and breaks_ties:
         two_node = False
@@ -186,20 +186,14 @@ def _waits_for_all(settings: QuorumSettings) -> bool:
 def whole_cluster(settings: QuorumSettings, *, device_alive: bool = True) -> Part:
     """Return the part that all nodes make, once they have all seen each other."""
     rules = effective_rules(settings)
-    return _form_part(
-        rules, tuple(voter.name for voter in rules.voters), votes_of_device(rules, device_alive=device_alive)
-    )
+    device_votes = rules.device_votes if device_alive and rules.algorithm else 0
+    return _form_part(rules, tuple(voter.name for voter in rules.voters), device_votes)
 
 
 def part_after_boot(settings: QuorumSettings, members: Iterable[str], *, with_device: bool = False) -> Part:
     """Return the part of nodes that have just booted, and have seen no other."""
     rules = effective_rules(settings)
     return _form_part(rules, tuple(members), rules.device_votes if with_device else 0)
-
-
-def votes_of_device(held: QuorumRules, *, device_alive: bool) -> int:
-    """Return the votes that the device has to give."""
-    return held.device_votes if device_alive and held.algorithm else 0
 
 
 def _form_part(rules: QuorumRules, members: tuple[str, ...], device_votes: int) -> Part:

@@ -6,7 +6,7 @@ All times are on one clock, that of the machine that observes.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, get_args
 
 from kvmha.record import Record
 
@@ -45,23 +45,7 @@ GUEST_AGENT: Final = "guest agent"
 ANSWERS: Final = "answers"
 NODE_BACK: Final = "node back"
 UNDONE: Final = "undone"
-PHASE_ORDER: tuple[FailoverPhase, ...] = (
-    FAULT,
-    LOST,
-    DECIDED,
-    FENCING_ASKED,
-    FENCED,
-    STORAGE_READY,
-    START_ASKED,
-    PROCESS_UP,
-    DOMAIN_RUNS,
-    AGENT_DONE,
-    STARTED,
-    GUEST_AGENT,
-    ANSWERS,
-    NODE_BACK,
-    UNDONE,
-)
+PHASE_ORDER: tuple[FailoverPhase, ...] = get_args(FailoverPhase)
 
 SOURCES = {
     FAULT: "the runner",
@@ -231,9 +215,7 @@ def find_recovery_time(answers: list[float], since: float, stalls: Stalls = ()) 
     """
     before = [at for at in answers if at <= since]
     after = [at for at in answers if at > since]
-    if not after:
-        return None
-    if not before:
+    if not before or not after:
         return None
     points = [before[-1], *after]
     gaps = [(_silent_seconds(earlier, later, stalls), later) for earlier, later in zip(points, points[1:])]

@@ -19,23 +19,19 @@ from kvmha.policy.timing.fence_agents import (
 from kvmha.policy.timing.operations import (
     CLEARED_MIB_S,
     FREED_MIB_S,
-    MIGRATION_RESERVE_S,
     MONITOR,
     START_BASE_S,
     STOP_RESERVE_S,
     STOP_SLACK_S,
     DrbdTimeouts,
     GuestTimeouts,
-    PrecopyEstimate,
     drbd_timeouts,
     estimate_precopy,
-    guest_timeouts,
     least_guest_timeouts,
     peer_lost_s,
 )
 from kvmha.policy.timing.recovery import (
     TRANSITION_DELAY_MS,
-    GuestRecovery,
     Recovery,
     TimeRange,
     decision_time,
@@ -45,7 +41,7 @@ from kvmha.policy.timing.recovery import (
     start_time,
     wait_for_locks,
 )
-from kvmha.policy.timing.totem import HOLD_MS, KnetLink, QuorumDeviceTimes, Totem, totem
+from kvmha.policy.timing.totem import HOLD_MS, QuorumDeviceTimes, Totem, totem
 
 __all__ = [
     "AGENT_NUMBERS",
@@ -53,7 +49,6 @@ __all__ = [
     "FENCE_CALL_S",
     "FREED_MIB_S",
     "HOLD_MS",
-    "MIGRATION_RESERVE_S",
     "MONITOR",
     "SBD_WATCHDOG_S",
     "START_BASE_S",
@@ -65,10 +60,7 @@ __all__ = [
     "WATCHDOG_TURN_FACTOR",
     "AgentTimes",
     "DrbdTimeouts",
-    "GuestRecovery",
     "GuestTimeouts",
-    "KnetLink",
-    "PrecopyEstimate",
     "QuorumDeviceTimes",
     "Recovery",
     "TimeRange",
@@ -79,7 +71,6 @@ __all__ = [
     "drbd_timeouts",
     "estimate_precopy",
     "exact_time",
-    "guest_timeouts",
     "least_guest_timeouts",
     "msgwait_s",
     "peer_lost_s",

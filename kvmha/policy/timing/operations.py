@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 
+from kvmha.policy.migration_convergence import DEFAULT_DOWNTIME_MS
 from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S, copy_rounds
 from kvmha.record import Record
 
@@ -48,9 +49,6 @@ ASSUMED_DIRTY_SHARE = 0.5
 WORST_DIRTY_SHARE = 0.8
 """Beyond this a migration counts as one that does not come to an end by itself."""
 
-DEFAULT_DOWNTIME_MS = 300
-"""QEMU's own downtime-limit (qapi/migration.json)."""
-
 
 class GuestTimeouts(Record):
     """Timeouts of a guest's operations in seconds."""
@@ -60,6 +58,15 @@ class GuestTimeouts(Record):
     monitor: int
     migrate_to: int
     migrate_from: int
+
+    def round_up(self) -> GuestTimeouts:
+        """Return the timeouts to give a guest that needs these: tens, and no less than the agent advertises."""
+        return self.replace(
+            start=_round_up_to_tens(START_FLOOR, self.start),
+            stop=_round_up_to_tens(STOP_FLOOR, self.stop),
+            migrate_to=_round_up_to_tens(MIGRATE_TO_FLOOR, self.migrate_to),
+            migrate_from=_round_up_to_tens(MIGRATE_FROM, self.migrate_from),
+        )
 
 
 class DrbdTimeouts(Record):
@@ -88,7 +95,6 @@ def estimate_precopy(
     *,
     bandwidth_mib_s: float,
     dirty_mib_s: float | None = None,
-    downtime_ms: int = DEFAULT_DOWNTIME_MS,
     at_once: int = 1,
 ) -> PrecopyEstimate:
     """Return how long a guest's memory takes to the target if ``at_once`` migrations share the bandwidth."""
@@ -96,45 +102,11 @@ def estimate_precopy(
     ratio = ASSUMED_DIRTY_SHARE if dirty_mib_s is None else dirty_mib_s / share
     is_converging = ratio <= WORST_DIRTY_SHARE
     ratio = min(ratio, WORST_DIRTY_SHARE)
-    _, seconds, _ = copy_rounds(memory_mib, share, ratio * share, downtime_ms)
+    _, seconds, _ = copy_rounds(memory_mib, share, ratio * share, DEFAULT_DOWNTIME_MS)
     shared = f" / {at_once} moves at once" if at_once > 1 else ""
     written = f"{ratio:.2f} of that written meanwhile"
     chain = f"memory {memory_mib} MiB, {bandwidth_mib_s:g} MiB/s{shared}, {written} = {seconds:.0f} s"
     return PrecopyEstimate(seconds=seconds, is_converging=is_converging, chain=chain)
-
-
-def guest_timeouts(
-    *,
-    memory_mib: int | None,
-    bandwidth_mib_s: float = DEFAULT_BANDWIDTH_MIB_S,
-    dirty_mib_s: float | None = None,
-    shutdown_s: float = 60.0,
-    drbd: bool = False,
-    at_once: int = 1,
-    lock_s: float = 0.0,
-) -> GuestTimeouts:
-    """Return the timeouts to give a guest: what it needs, and no less than what the agent advertises.
-
-    ``shutdown_s`` is what the guest itself needs to shut down, ``at_once`` how many guests a node may move at a time
-    (migration-limit), and ``drbd`` says that its disk is promoted on the target first, which waits for the peer.
-    ``lock_s`` is how long its storage keeps the locks of a lost node.
-    """
-    least = least_guest_timeouts(
-        memory_mib=memory_mib,
-        bandwidth_mib_s=bandwidth_mib_s,
-        dirty_mib_s=dirty_mib_s,
-        shutdown_s=shutdown_s,
-        drbd=drbd,
-        at_once=at_once,
-        lock_s=lock_s,
-    )
-    return GuestTimeouts(
-        start=_round_up_to_tens(START_FLOOR, least.start),
-        stop=_round_up_to_tens(STOP_FLOOR, least.stop),
-        monitor=least.monitor,
-        migrate_to=_round_up_to_tens(MIGRATE_TO_FLOOR, least.migrate_to),
-        migrate_from=_round_up_to_tens(MIGRATE_FROM, least.migrate_from),
-    )
 
 
 def least_guest_timeouts(
@@ -147,7 +119,12 @@ def least_guest_timeouts(
     at_once: int = 1,
     lock_s: float = 0.0,
 ) -> GuestTimeouts:
-    """Return the timeouts below which a guest is bound to suffer, as far as its size is known."""
+    """Return the timeouts below which a guest is bound to suffer, as far as its size is known.
+
+    ``shutdown_s`` is what the guest itself needs to shut down, ``at_once`` how many guests a node may move at a time
+    (migration-limit), and ``drbd`` says that its disk is promoted on the target first, which waits for the peer.
+    ``lock_s`` is how long its storage keeps the locks of a lost node.
+    """
     memory = memory_mib or 0
     copied = 0.0
     if memory:
@@ -193,7 +170,6 @@ def drbd_timeouts(
     ping_interval_s: float = 10.0,
     ping_timeout_ds: int = 5,
     timeout_ds: int = 60,
-    fence_handler_s: float = FENCE_HANDLER_S,
 ) -> DrbdTimeouts:
     """Return the timeouts of a DRBD resource: what it needs, and no less than what its agents advertise.
 
@@ -204,7 +180,7 @@ def drbd_timeouts(
     needed = {
         "start": DRBD_CONNECT_S + lost + DRBD_STEP_S,
         "stop": lost + 2 * DRBD_STEP_S,
-        "promote": lost + fence_handler_s + DRBD_STEP_S,
+        "promote": lost + FENCE_HANDLER_S + DRBD_STEP_S,
         "demote": lost + 2 * DRBD_STEP_S,
         "notify": lost + DRBD_STEP_S,
     }

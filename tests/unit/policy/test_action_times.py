@@ -10,7 +10,8 @@ from kvmha.policy import timing
 from kvmha.policy.cluster import action_times
 from kvmha.policy.cluster.cluster_snapshot import GUEST, ClusterSnapshot, Resource
 from kvmha.policy.cluster.scheduler_plan import FENCE, PlannedAction, PlannedTransition
-from kvmha.policy.quorum import QuorumSettings, SplitJudgement, effective_rules
+from kvmha.policy.quorum import QuorumSettings, SplitJudgement
+from kvmha.policy.quorum.votes import effective_rules
 from kvmha.policy.recovery.failover import FailoverOutlook, PredictedFencing
 from tests import policy_invariants
 

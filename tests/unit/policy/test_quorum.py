@@ -8,6 +8,14 @@ import pytest
 
 from kvmha.policy import quorum
 from kvmha.policy.quorum import QuorumSettings, Voter, VotingDevice, judge_split
+from kvmha.policy.quorum.votes import (
+    FFSPLIT,
+    LMS,
+    apply_last_man_standing,
+    effective_rules,
+    recalculate_quorum,
+    whole_cluster,
+)
 from tests import policy_invariants
 
 
@@ -41,7 +49,7 @@ OPTIONS = [
     {"auto_tie_breaker": True, "tie_breaker": "2 1", "wait_for_all": True},
     {"last_man_standing": True, "wait_for_all": True},
     {"device": VotingDevice(votes=1)},
-    {"device": VotingDevice(algorithm=quorum.LMS)},
+    {"device": VotingDevice(algorithm=LMS)},
 ]
 
 
@@ -97,7 +105,7 @@ def test_a_device_decides_between_two_halves(device_alive, goes_on):
 
 
 def test_with_lms_one_node_of_three_goes_on_by_the_device():
-    assert quorate(judge_split(settings(3, device=VotingDevice(algorithm=quorum.LMS)), [["n3"]])) == [("n3",)]
+    assert quorate(judge_split(settings(3, device=VotingDevice(algorithm=LMS)), [["n3"]])) == [("n3",)]
     assert quorate(judge_split(settings(3, device=VotingDevice(votes=1)), [["n3"]])) == []
 
 
@@ -110,7 +118,7 @@ def test_of_two_halves_the_device_votes_for_that_with_its_tie_breaker(tie_breake
 
 
 def test_with_lms_the_tie_breaker_of_equal_parts_may_be_in_a_smaller_one():
-    five = settings(5, device=VotingDevice(algorithm=quorum.LMS))
+    five = settings(5, device=VotingDevice(algorithm=LMS))
     assert quorate(judge_split(five, [["n1"], ["n2", "n3"], ["n4", "n5"]])) == [("n1",)]
     assert quorate(judge_split(five, [["n2", "n3"], ["n1", "n4"], ["n5"]])) == [("n1", "n4")]
 
@@ -118,10 +126,10 @@ def test_with_lms_the_tie_breaker_of_equal_parts_may_be_in_a_smaller_one():
 @pytest.mark.parametrize(
     ("algorithm", "votes", "tie_breaker", "goes_on"),
     [
-        (quorum.LMS, 3, "lowest", [("n1", "n2")]),
-        (quorum.LMS, 3, "highest", [("n3", "n4")]),
-        (quorum.LMS, 3, "3", []),
-        (quorum.FFSPLIT, 1, "3", [("n3", "n4")]),
+        (LMS, 3, "lowest", [("n1", "n2")]),
+        (LMS, 3, "highest", [("n3", "n4")]),
+        (LMS, 3, "3", []),
+        (FFSPLIT, 1, "3", [("n3", "n4")]),
     ],
 )
 def test_halves_of_four_nodes_are_judged_as_a_real_qnetd_votes(algorithm, votes, tie_breaker, goes_on):
@@ -148,13 +156,13 @@ def test_after_the_window_of_last_man_standing_one_more_may_be_lost():
 
 
 def test_last_man_standing_forgets_votes_after_its_window():
-    held = quorum.effective_rules(settings(4, last_man_standing=True, wait_for_all=True))
-    part = quorum.recalculate_quorum(
-        held, quorum.whole_cluster(settings(4, last_man_standing=True, wait_for_all=True)), ["n1", "n2", "n3"]
+    held = effective_rules(settings(4, last_man_standing=True, wait_for_all=True))
+    part = recalculate_quorum(
+        held, whole_cluster(settings(4, last_man_standing=True, wait_for_all=True)), ["n1", "n2", "n3"]
     )
-    assert (part.quorum, quorum.apply_last_man_standing(held, part).quorum) == (3, 2)
-    assert quorum.recalculate_quorum(held, quorum.apply_last_man_standing(held, part), ["n1", "n2"]).is_quorate
-    assert not quorum.recalculate_quorum(held, part, ["n1", "n2"]).is_quorate
+    assert (part.quorum, apply_last_man_standing(held, part).quorum) == (3, 2)
+    assert recalculate_quorum(held, apply_last_man_standing(held, part), ["n1", "n2"]).is_quorate
+    assert not recalculate_quorum(held, part, ["n1", "n2"]).is_quorate
 
 
 def test_spare_counts_the_losses_that_are_survived_one_after_the_other():
@@ -185,11 +193,11 @@ def test_a_node_with_more_votes_is_named_when_its_loss_stops_everything():
     ],
 )
 def test_settings_with_which_corosync_does_not_start_are_named(options, refusal):
-    assert refusal in quorum.effective_rules(settings(2, **options)).refusal
+    assert refusal in effective_rules(settings(2, **options)).refusal
 
 
 def test_a_tie_breaker_for_an_odd_number_needs_wait_for_all():
-    held = quorum.effective_rules(settings(3, auto_tie_breaker=True))
+    held = effective_rules(settings(3, auto_tie_breaker=True))
     assert (held.breaks_ties, len(held.notes)) == (False, 1)
 
 
@@ -201,6 +209,6 @@ def test_a_tie_breaker_that_is_no_number_breaks_no_tie():
 def test_a_tie_breaker_that_corosync_drops_does_not_speak_against_a_quorum_device():
     """As corosync 3.1.7 started with it, and disabled auto_tie_breaker."""
     odd = {"auto_tie_breaker": True, "device": quorum.VotingDevice(algorithm="lms", votes=2)}
-    assert quorum.effective_rules(settings(3, **odd)).refusal == ""
-    assert "exclude each other" in quorum.effective_rules(settings(3, wait_for_all=True, **odd)).refusal
-    assert "exclude each other" in quorum.effective_rules(settings(2, **odd)).refusal
+    assert effective_rules(settings(3, **odd)).refusal == ""
+    assert "exclude each other" in effective_rules(settings(3, wait_for_all=True, **odd)).refusal
+    assert "exclude each other" in effective_rules(settings(2, **odd)).refusal

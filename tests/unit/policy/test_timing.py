@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvmha.policy import timing
+from kvmha.policy.timing.operations import MIGRATION_RESERVE_S
 
 TOKENS = st.integers(min_value=1000, max_value=30_000)
 MEMORY = st.integers(min_value=1, max_value=2_000_000)
@@ -72,12 +73,12 @@ def test_a_cycle_waits_for_nothing_and_says_so():
 
 def test_a_small_guest_gets_what_the_agent_advertises():
     wanted = timing.GuestTimeouts(start=90, stop=90, monitor=30, migrate_to=120, migrate_from=60)
-    assert timing.guest_timeouts(memory_mib=None) == wanted
-    assert timing.guest_timeouts(memory_mib=256) == wanted
+    assert timing.least_guest_timeouts(memory_mib=None).round_up() == wanted
+    assert timing.least_guest_timeouts(memory_mib=256).round_up() == wanted
 
 
 def test_a_large_guest_gets_time_for_its_memory():
-    wanted = timing.guest_timeouts(memory_mib=65_536, bandwidth_mib_s=1000.0, at_once=2)
+    wanted = timing.least_guest_timeouts(memory_mib=65_536, bandwidth_mib_s=1000.0, at_once=2).round_up()
     # 60 + 65536 / 1024 = 124; 60 + 20 + 10 = 90; twice 65536 / 500 + 30 = 292.
     assert (wanted.start, wanted.stop, wanted.migrate_to) == (130, 90, 300)
 
@@ -88,16 +89,16 @@ def test_what_a_small_guest_needs_is_less_than_what_it_gets():
 
 
 def test_a_disk_that_is_promoted_first_takes_its_time():
-    plain, on_drbd = (timing.guest_timeouts(memory_mib=8192, drbd=drbd) for drbd in (False, True))
+    plain, on_drbd = (timing.least_guest_timeouts(memory_mib=8192, drbd=drbd).round_up() for drbd in (False, True))
     assert on_drbd.migrate_to == plain.migrate_to + 20
     assert on_drbd.migrate_from == plain.migrate_from + 20
 
 
 @given(MEMORY, st.floats(min_value=1, max_value=10_000), st.integers(min_value=1, max_value=8))
 def test_no_timeout_is_shorter_than_the_copy_and_the_reserve(memory, bandwidth, at_once):
-    wanted = timing.guest_timeouts(memory_mib=memory, bandwidth_mib_s=bandwidth, at_once=at_once)
+    wanted = timing.least_guest_timeouts(memory_mib=memory, bandwidth_mib_s=bandwidth, at_once=at_once).round_up()
     copied = timing.estimate_precopy(memory, bandwidth_mib_s=bandwidth, at_once=at_once)
-    assert wanted.migrate_to >= copied.seconds + timing.MIGRATION_RESERVE_S
+    assert wanted.migrate_to >= copied.seconds + MIGRATION_RESERVE_S
     assert wanted.stop >= 60 + timing.STOP_RESERVE_S
 
 

@@ -172,7 +172,7 @@ def order_starts(name: str, first: tuple[str, ...], then: tuple[str, ...]) -> Or
 
 
 def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
-    times = timing.guest_timeouts(
+    times = timing.least_guest_timeouts(
         memory_mib=guest.memory,
         bandwidth_mib_s=description.migration.bandwidth,
         dirty_mib_s=guest.dirty_rate,
@@ -180,7 +180,7 @@ def _guest_primitive(guest: Guest, description: ClusterDescription) -> Resource:
         drbd=bool(guest.disks),
         at_once=description.migration.limit,
         lock_s=allowed_lock_s(guest),
-    )
+    ).round_up()
     waits = {"description": WAIT_META} if guest.after else {}
     promotion_s = _drbd_timeouts(description).promote if guest.disks else 0
     operations = [

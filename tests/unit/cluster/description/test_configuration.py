@@ -269,7 +269,7 @@ def test_a_name_that_an_attribute_would_take_apart_is_refused(name):
 
 def test_timeouts_follow_the_guest():
     small, large = (part(GUEST % more, "web1").primitive.operations for more in (", memory: 1024", ", memory: 262144"))
-    wanted = timing.guest_timeouts(memory_mib=262144, bandwidth_mib_s=110, shutdown_s=60, at_once=2)
+    wanted = timing.least_guest_timeouts(memory_mib=262144, bandwidth_mib_s=110, shutdown_s=60, at_once=2).round_up()
     assert {each.name: each.timeout for each in large}["migrate_to"] == f"{wanted.migrate_to}s"
     assert {each.name: each.timeout for each in small}["migrate_to"] != f"{wanted.migrate_to}s"
 
