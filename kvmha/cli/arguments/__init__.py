@@ -1,33 +1,17 @@
 """The arguments of verbs whose work takes long to import: --help, and whatever is refused, come without it.
 
-So each handler here is ``deferred``: its module is imported when the verb runs.
+So each handler here imports the one that does the work, and calls it.
 """
 
 from __future__ import annotations
 
-import functools
-import importlib
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Callable
-
-    from kvmha.host import Host
 
 NO_ROOM = (
     "continue despite objections, such as a file that a node lacks, or too little capacity after the loss of a node"
 )
-
-
-def deferred(module: str, function: str) -> Callable[[argparse.Namespace, Host], int]:
-    """Return a handler that imports a module, and calls its function. A test checks that each of these exists."""
-    return functools.partial(_run_handler, module, function)
-
-
-def _run_handler(module: str, function: str, args: argparse.Namespace, host: Host) -> int:
-    code: int = getattr(importlib.import_module(module), function)(args, host)
-    return code
 
 
 def seconds(text: str) -> int:
@@ -71,18 +55,6 @@ def add_change_options(parser: argparse.ArgumentParser) -> None:
     """Add the two options of every command that changes something; ``output.ChangeReport`` prints for them."""
     parser.add_argument("--dry-run", action="store_true", help="check, print what would be done, and change nothing")
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
-
-
-def add_watch(parser: argparse.ArgumentParser) -> None:
-    """Add the option that names a service which is queried while the command runs."""
-    parser.add_argument(
-        "--watch",
-        metavar="GUEST=tcp://HOST:PORT",
-        action="append",
-        default=[],
-        help="query this service continuously, as a client (services of the description and floating IPs are always "
-        "queried)",
-    )
 
 
 def add_repository(parser: argparse.ArgumentParser) -> None:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, deferred
+from kvmha.cli.arguments import add_change_options
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -23,4 +26,10 @@ def add(subparsers: Any) -> None:
     parser.add_argument("--all", action="store_true", help="all resources of these agents")
     parser.add_argument("--back", action="store_true", help="the reverse: from kvmha's agents to the shell agents")
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.configuration.adopt", "handler"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.configuration.adopt import handler
+
+    return handler(args, host)

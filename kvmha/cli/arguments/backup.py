@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import argparse
 
-from kvmha.cli.arguments import add_change_options, add_override, add_repository, deferred
+from kvmha.cli.arguments import add_change_options, add_override, add_repository
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -24,7 +26,7 @@ def add(subparsers: Any) -> None:
         "verified or cleaned; 2: bad input, or no backups are set up.",
     )
     status.add_argument("--json", action="store_true", help="as JSON")
-    status.set_defaults(handler=deferred("kvmha.cli.backups.backup", "print_status"))
+    status.set_defaults(handler=_print_status)
     _add_run(verbs)
     _add_prove(verbs)
     _add_restore(verbs)
@@ -39,7 +41,7 @@ def add(subparsers: Any) -> None:
     listing.add_argument("guest", metavar="GUEST", nargs="?", help="the guest's name; it may have been removed since")
     add_repository(listing)
     listing.add_argument("--json", action="store_true", help="as JSON")
-    listing.set_defaults(handler=deferred("kvmha.cli.backups.backup", "print_backups"))
+    listing.set_defaults(handler=_print_backups)
     _add_describe(verbs)
     _add_maintenance(verbs)
 
@@ -64,7 +66,7 @@ def _add_describe(verbs: Any) -> None:
     parser.add_argument("--whole", action="store_true", help="print it unchanged, with the guests")
     parser.add_argument("--at", metavar="TIME", help="from the last backup up to this time, such as 2026-12-24")
     add_repository(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.backups.backup_recovery", "print_description"))
+    parser.set_defaults(handler=_print_description)
 
 
 def _add_run(verbs: Any) -> None:
@@ -88,7 +90,7 @@ def _add_run(verbs: Any) -> None:
     )
     add_override(parser, "continue from backups that this cluster did not make; the last of them becomes protected")
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.backups.backup_run", "run_backups"))
+    parser.set_defaults(handler=_run_backups)
 
 
 def _add_prove(verbs: Any) -> None:
@@ -107,7 +109,7 @@ def _add_prove(verbs: Any) -> None:
         help="tcp://HOST:PORT or http://HOST:PORT/PATH; by default the guest's service.probe in cluster.yaml",
     )
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.backups.backup_prove", "prove"))
+    parser.set_defaults(handler=_prove)
 
 
 def _add_restore(verbs: Any) -> None:
@@ -170,7 +172,7 @@ def _add_restore(verbs: Any) -> None:
     add_override(parser, "continue although the backup is of another guest or disk, or a node lacks what it needs")
     add_repository(parser)
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.backups.backup_restore", "restore_guest"))
+    parser.set_defaults(handler=_restore_guest)
 
 
 def _add_files(verbs: Any) -> None:
@@ -195,7 +197,7 @@ def _add_files(verbs: Any) -> None:
     add_repository(parser)
     add_change_options(parser)
     parser.add_argument("--stdio", action="store_true", help=argparse.SUPPRESS)
-    parser.set_defaults(handler=deferred("kvmha.cli.backups.backup_files", "get_files"))
+    parser.set_defaults(handler=_get_files)
 
 
 def _add_maintenance(verbs: Any) -> None:
@@ -207,7 +209,7 @@ def _add_maintenance(verbs: Any) -> None:
         "meanwhile. The cluster checks a fifth of the data each week. Exit code 0: they are intact; 1: one is "
         "damaged, or does not answer; 2: bad input, or no backups are set up.",
     )
-    verify.set_defaults(handler=deferred("kvmha.cli.backups.backup_maintenance", "verify"))
+    verify.set_defaults(handler=_verify)
     prune = verbs.add_parser(
         "prune",
         help="remove the backups that have expired",
@@ -220,7 +222,7 @@ def _add_maintenance(verbs: Any) -> None:
         nargs="?",
         help="use the settings of this cluster.yaml, for all guests in the repository; needs no cluster",
     )
-    prune.set_defaults(handler=deferred("kvmha.cli.backups.backup_maintenance", "prune"))
+    prune.set_defaults(handler=_prune)
     remove = verbs.add_parser(
         "remove",
         help="remove backups of a guest",
@@ -231,7 +233,7 @@ def _add_maintenance(verbs: Any) -> None:
     remove.add_argument("ids", metavar="ID", nargs="*", help="the backups, as kvmha backup list shows them")
     remove.add_argument("--all", action="store_true", help="all backups of the guest")
     remove.add_argument("--confirm", metavar="GUEST", help="the guest's name again: remove without a question")
-    remove.set_defaults(handler=deferred("kvmha.cli.backups.backup_maintenance", "remove"))
+    remove.set_defaults(handler=_remove)
     for parser in (prune, remove):
         add_repository(parser)
     for parser in (verify, prune, remove):
@@ -248,3 +250,63 @@ def _add_choice(parser: argparse.ArgumentParser) -> None:
         "default the newest",
     )
     choice.add_argument("--id", metavar="ID", help="this backup, as kvmha backup list shows it")
+
+
+def _print_status(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.backup import print_status
+
+    return print_status(args, host)
+
+
+def _print_backups(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.backup import print_backups
+
+    return print_backups(args, host)
+
+
+def _print_description(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.backup_recovery import print_description
+
+    return print_description(args, host)
+
+
+def _run_backups(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.backup_run import run_backups
+
+    return run_backups(args, host)
+
+
+def _prove(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.backup_prove import prove
+
+    return prove(args, host)
+
+
+def _restore_guest(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.backup_restore import restore_guest
+
+    return restore_guest(args, host)
+
+
+def _get_files(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.backup_files import get_files
+
+    return get_files(args, host)
+
+
+def _verify(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.backup_maintenance import verify
+
+    return verify(args, host)
+
+
+def _prune(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.backup_maintenance import prune
+
+    return prune(args, host)
+
+
+def _remove(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.backup_maintenance import remove
+
+    return remove(args, host)

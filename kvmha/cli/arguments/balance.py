@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, deferred
+from kvmha.cli.arguments import add_change_options
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -19,4 +22,10 @@ def add(subparsers: Any) -> None:
         "failed; 2: refused, as in maintenance, during an update or a drill, and without quorum.",
     )
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.maintenance.balance", "handler"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.maintenance.balance import handler
+
+    return handler(args, host)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import argparse
 
-from kvmha.cli.arguments import add_change_options, deferred, seconds
+from kvmha.cli.arguments import add_change_options, seconds
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
+
+    from kvmha.host import Host
 
 FLAVOURS = ("pcs", "crmsh", "cib")
 """The tools that can set a cluster up; the first two also have commands that change one."""
@@ -42,7 +44,7 @@ def add(subparsers: Any) -> None:
         help="the tool that sets the cluster up: pcs (the default), crmsh, or Pacemaker's own cibadmin",
     )
     add_change_options(verb)
-    verb.set_defaults(handler=deferred("kvmha.cli.configuration.cluster", "render_files"))
+    verb.set_defaults(handler=_render_files)
     verb = verbs.add_parser(
         "show",
         help="print the cluster.yaml that was applied last",
@@ -52,7 +54,7 @@ def add(subparsers: Any) -> None:
     verb.add_argument(
         "--draft", action="store_true", help="print only nodes and fence devices of the running cluster (see describe)"
     )
-    verb.set_defaults(handler=deferred("kvmha.cli.configuration.cluster", "show_description"))
+    verb.set_defaults(handler=_show_description)
     _add_describe(verbs)
     _add_check(verbs)
     _add_apply(verbs)
@@ -71,7 +73,7 @@ def _add_setup(verbs: Any) -> None:
         f"{SETUP_CODES}",
     )
     add_setup_arguments(verb)
-    verb.set_defaults(handler=deferred("kvmha.cli.configuration.cluster_setup", "set_up"))
+    verb.set_defaults(handler=_set_up)
 
 
 def add_setup_arguments(parser: argparse.ArgumentParser) -> None:
@@ -108,7 +110,7 @@ def _add_describe(verbs: Any) -> None:
         "place of passwords)",
     )
     add_change_options(verb)
-    verb.set_defaults(handler=deferred("kvmha.cli.configuration.cluster_describe", "describe"))
+    verb.set_defaults(handler=_describe)
 
 
 def _add_check(verbs: Any) -> None:
@@ -146,7 +148,7 @@ def _add_check(verbs: Any) -> None:
     )
     check.add_argument("--rules", action="store_true", help="list all rules, and check nothing")
     check.add_argument("--json", action="store_true", help="as JSON")
-    check.set_defaults(handler=deferred("kvmha.cli.configuration.cluster_check", "check_cluster"))
+    check.set_defaults(handler=_check_cluster)
     facts_parser = verbs.add_parser(
         "facts",
         help="print the facts of this node, for a check on another one",
@@ -177,7 +179,7 @@ def _add_check(verbs: Any) -> None:
     )
     # There is one format. Nodes of 0.4.0 and their manual give this option.
     facts_parser.add_argument("--format", choices=("1", "2"), help=argparse.SUPPRESS)
-    facts_parser.set_defaults(handler=deferred("kvmha.cli.configuration.cluster_check", "print_facts"))
+    facts_parser.set_defaults(handler=_print_facts)
     watch = verbs.add_parser(
         "watch",
         help="run the tasks of kvmha-watch.timer, which follow a change of the configuration or of a network link",
@@ -189,11 +191,11 @@ def _add_check(verbs: Any) -> None:
     watch.add_argument(
         "--stopping", action="store_true", help="for pacemaker.service: free blocked guests while it stops"
     )
-    watch.set_defaults(handler=deferred("kvmha.cli.configuration.cluster_watch", "handler"))
+    watch.set_defaults(handler=_run_watch)
 
 
 def _add_apply(verbs: Any) -> None:
-    """Add diff and apply."""
+    """Add the two verbs to those of kvmha cluster."""
     diff = verbs.add_parser(
         "diff",
         help="show how the running cluster differs from its description",
@@ -209,7 +211,7 @@ def _add_apply(verbs: Any) -> None:
         choices=FLAVOURS[:2],
         help="the tool whose commands are shown (default: pcs, if it is installed)",
     )
-    diff.set_defaults(handler=deferred("kvmha.cli.configuration.cluster_apply", "print_differences"), dry_run=True)
+    diff.set_defaults(handler=_print_differences, dry_run=True)
     verb = verbs.add_parser(
         "apply",
         help="set the cluster up, or change it to match its description",
@@ -222,7 +224,7 @@ def _add_apply(verbs: Any) -> None:
     _add_arguments(verb)
     _add_permissions(verb)
     verb.add_argument("--force", action="store_true", dest="override_check", help=argparse.SUPPRESS)
-    verb.set_defaults(handler=deferred("kvmha.cli.configuration.cluster_apply", "apply_description"), flavour=None)
+    verb.set_defaults(handler=_apply_description, flavour=None)
 
 
 def _add_shutdown(verbs: Any) -> None:
@@ -247,7 +249,7 @@ def _add_shutdown(verbs: Any) -> None:
         help="only let the guests start after a shutdown (kvmha-shutdown-boot.service does so)",
     )
     add_change_options(verb)
-    verb.set_defaults(handler=deferred("kvmha.cli.maintenance.cluster_shutdown", "shut_down"))
+    verb.set_defaults(handler=_shut_down)
 
 
 def _add_start(verbs: Any) -> None:
@@ -298,7 +300,7 @@ def _add_start(verbs: Any) -> None:
         "so every minute)",
     )
     add_change_options(verb)
-    verb.set_defaults(handler=deferred("kvmha.cli.maintenance.cluster_start", "run"))
+    verb.set_defaults(handler=_run_start)
 
 
 def _add_permissions(verb: argparse.ArgumentParser) -> None:
@@ -326,3 +328,69 @@ def _add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="ID",
         help="replace the changes made by hand on this item, or on all",
     )
+
+
+def _render_files(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.configuration.cluster import render_files
+
+    return render_files(args, host)
+
+
+def _show_description(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.configuration.cluster import show_description
+
+    return show_description(args, host)
+
+
+def _set_up(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.configuration.cluster_setup import set_up
+
+    return set_up(args, host)
+
+
+def _describe(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.configuration.cluster_describe import describe
+
+    return describe(args, host)
+
+
+def _check_cluster(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.configuration.cluster_check import check_cluster
+
+    return check_cluster(args, host)
+
+
+def _print_facts(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.configuration.cluster_check import print_facts
+
+    return print_facts(args, host)
+
+
+def _run_watch(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.configuration.cluster_watch import handler
+
+    return handler(args, host)
+
+
+def _print_differences(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.configuration.cluster_apply import print_differences
+
+    return print_differences(args, host)
+
+
+def _apply_description(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.configuration.cluster_apply import apply_description
+
+    return apply_description(args, host)
+
+
+def _shut_down(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.maintenance.cluster_shutdown import shut_down
+
+    return shut_down(args, host)
+
+
+def _run_start(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.maintenance.cluster_start import run
+
+    return run(args, host)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import deferred
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 DEFAULT_LIMIT = 50
 
@@ -28,4 +29,10 @@ def add(subparsers: Any) -> None:
         help=f"how many to list at most (default: {DEFAULT_LIMIT})",
     )
     parser.add_argument("--json", action="store_true", help="as JSON")
-    parser.set_defaults(handler=deferred("kvmha.cli.monitoring.decisions", "show"))
+    parser.set_defaults(handler=_show)
+
+
+def _show(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.monitoring.decisions import show
+
+    return show(args, host)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import NO_ROOM, add_change_options, add_override, deferred, seconds
+from kvmha.cli.arguments import NO_ROOM, add_change_options, add_override, seconds
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 CODES = "Exit code 0: done; 1: unfinished, and the same command continues; 2: refused, and nothing was changed."
 
@@ -25,7 +28,7 @@ def add(subparsers: Any) -> None:
     )
     listing.add_argument("guest", metavar="GUEST", nargs="?", default="", help="only the disks of this guest")
     listing.add_argument("--json", action="store_true", help="as JSON")
-    listing.set_defaults(handler=deferred("kvmha.cli.disks.disk", "print_disks"))
+    listing.set_defaults(handler=_print_disks)
 
     adding = _add_verb(
         verbs,
@@ -73,7 +76,7 @@ def add(subparsers: Any) -> None:
         add_override(verb, NO_ROOM)
     for verb in (adding, growing, moving, removing):
         add_change_options(verb)
-        verb.set_defaults(handler=deferred("kvmha.cli.disks.disk", "change_disk"), override=False)
+        verb.set_defaults(handler=_change_disk, override=False)
 
 
 def _add_verb(verbs: Any, name: str, summary: str, description: str, *, has_disk: bool = True) -> Any:
@@ -82,3 +85,15 @@ def _add_verb(verbs: Any, name: str, summary: str, description: str, *, has_disk
     if has_disk:
         parser.add_argument("disk", metavar="DISK", help="its target such as vdb, or its name in kvmha disk list")
     return parser
+
+
+def _print_disks(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.disks.disk import print_disks
+
+    return print_disks(args, host)
+
+
+def _change_disk(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.disks.disk import change_disk
+
+    return change_disk(args, host)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import deferred
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -19,4 +20,10 @@ def add(subparsers: Any) -> None:
     )
     parser.add_argument("--seconds", metavar="S", help="how long to observe, in seconds (default: until interrupted)")
     parser.add_argument("--json", action="store_true", help="as JSON, one object to a line")
-    parser.set_defaults(handler=deferred("kvmha.cli.failover.double_run", "run"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.failover.double_run import run
+
+    return run(args, host)

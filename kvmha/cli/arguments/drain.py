@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, add_override, deferred
+from kvmha.cli.arguments import add_change_options, add_override
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -24,4 +27,10 @@ def add(subparsers: Any) -> None:
     add_override(parser, "drain the node although that is refused; guests that no node can take are stopped")
     parser.add_argument("--no-probe", action="store_true", help="do not measure how fast each guest writes")
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.maintenance.drain", "handler"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.maintenance.drain import handler
+
+    return handler(args, host)

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, add_override_gate, add_watch, deferred
+from kvmha.cli.arguments import add_change_options, add_override_gate
 from kvmha.features.drill.request import DrillRequest
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -21,7 +23,7 @@ def add(subparsers: Any) -> None:
     verbs = parser.add_subparsers(title="verbs", metavar="VERB", required=True)
     listed = verbs.add_parser("list", help="list all drills, and what each does")
     listed.add_argument("--json", action="store_true", help="as JSON")
-    listed.set_defaults(handler=deferred("kvmha.cli.drill", "list_drills"))
+    listed.set_defaults(handler=_list_drills)
     _add_run(verbs)
     abort = verbs.add_parser(
         "abort",
@@ -30,12 +32,12 @@ def add(subparsers: Any) -> None:
         "died, and that of a drill on this node. Exit code 0: no fault is left; 2: something could not be reverted.",
     )
     add_change_options(abort)
-    abort.set_defaults(handler=deferred("kvmha.cli.drill", "abort_drill"))
+    abort.set_defaults(handler=_abort_drill)
     _add_report(verbs)
 
 
 def _add_run(verbs: Any) -> None:
-    """Add plan and run."""
+    """Add both verbs."""
     plan = verbs.add_parser(
         "plan",
         help="show what a drill would do, its prediction, and whether it may run",
@@ -59,8 +61,8 @@ def _add_run(verbs: Any) -> None:
     )
     run.add_argument("--confirm", metavar="TARGET", help="the target's name, instead of typing it")
     add_override_gate(run, "run it although this gate is closed; the report records that")
-    plan.set_defaults(handler=deferred("kvmha.cli.drill.run", "plan_handler"))
-    run.set_defaults(handler=deferred("kvmha.cli.drill.run", "run_handler"))
+    plan.set_defaults(handler=_plan_handler)
+    run.set_defaults(handler=_run_handler)
 
 
 def _add_fault_arguments(parser: argparse.ArgumentParser) -> None:
@@ -85,7 +87,14 @@ def _add_fault_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _add_service_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the services that are queried during the drill."""
-    add_watch(parser)
+    parser.add_argument(
+        "--watch",
+        metavar="GUEST=tcp://HOST:PORT",
+        action="append",
+        default=[],
+        help="query this service continuously, as a client (services of the description and floating IPs are "
+        "always queried)",
+    )
     parser.add_argument(
         "--every",
         metavar="S",
@@ -120,7 +129,7 @@ def _add_gate_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _add_report(verbs: Any) -> None:
-    """Add report and history."""
+    """Add both verbs."""
     report = verbs.add_parser(
         "report",
         help="show the result of a drill",
@@ -131,7 +140,7 @@ def _add_report(verbs: Any) -> None:
     report.add_argument("--html", metavar="FILE", help="write it as HTML")
     report.add_argument("--junit", metavar="FILE", help="write it as JUnit XML, for a CI system")
     report.add_argument("--json", action="store_true", help="as JSON")
-    report.set_defaults(handler=deferred("kvmha.cli.drill.report", "show_report"))
+    report.set_defaults(handler=_show_report)
     history = verbs.add_parser(
         "history",
         help="list the drills that were run, each compared with earlier ones",
@@ -140,4 +149,40 @@ def _add_report(verbs: Any) -> None:
     )
     history.add_argument("--drill", metavar="DRILL", help="only drills of this name")
     history.add_argument("--json", action="store_true", help="as JSON")
-    history.set_defaults(handler=deferred("kvmha.cli.drill.report", "show_history"))
+    history.set_defaults(handler=_show_history)
+
+
+def _list_drills(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill import list_drills
+
+    return list_drills(args, host)
+
+
+def _abort_drill(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill import abort_drill
+
+    return abort_drill(args, host)
+
+
+def _plan_handler(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill.run import plan_handler
+
+    return plan_handler(args, host)
+
+
+def _run_handler(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill.run import run_handler
+
+    return run_handler(args, host)
+
+
+def _show_report(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill.report import show_report
+
+    return show_report(args, host)
+
+
+def _show_history(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drill.report import show_history
+
+    return show_history(args, host)

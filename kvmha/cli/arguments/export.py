@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, deferred
+from kvmha.cli.arguments import add_change_options
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -25,4 +28,10 @@ def add(subparsers: Any) -> None:
         help="the folder to write to: new, empty, or with an earlier export that was not changed since",
     )
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.guests.export", "export_guest"))
+    parser.set_defaults(handler=_export_guest)
+
+
+def _export_guest(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.export import export_guest
+
+    return export_guest(args, host)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, add_override_gate, deferred
+from kvmha.cli.arguments import add_change_options, add_override_gate
 from kvmha.policy.fencing import fencing_proof
 from kvmha.policy.values.units import DAY_S
 
@@ -10,6 +10,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 DEFAULT_COUNT = 3
 
@@ -41,7 +43,7 @@ def add(subparsers: Any) -> None:
     )
     _add_power_cycle(prove)
     add_change_options(prove)
-    prove.set_defaults(handler=deferred("kvmha.cli.failover.fence", "handler"))
+    prove.set_defaults(handler=_run_fence)
     on = verbs.add_parser(
         "power-on",
         help="switch fenced nodes on that this node could not switch on before it lost its power",
@@ -49,7 +51,7 @@ def add(subparsers: Any) -> None:
         "(kvmha-power-on.service does so after each boot). Exit code 0: done; 1: a node may still be without power.",
     )
     add_change_options(on)
-    on.set_defaults(handler=deferred("kvmha.cli.failover.fence", "switch_on"))
+    on.set_defaults(handler=_switch_on)
 
 
 def _add_power_cycle(parser: argparse.ArgumentParser) -> None:
@@ -72,3 +74,15 @@ def _add_power_cycle(parser: argparse.ArgumentParser) -> None:
         metavar="cluster.yaml",
         help="the description of the cluster, for limits and services of guests",
     )
+
+
+def _run_fence(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.failover.fence import handler
+
+    return handler(args, host)
+
+
+def _switch_on(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.failover.fence import switch_on
+
+    return switch_on(args, host)

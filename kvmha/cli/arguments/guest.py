@@ -7,7 +7,6 @@ from kvmha.cli.arguments import (
     add_change_options,
     add_override,
     add_repository,
-    deferred,
     guest_create,
     guest_devices,
 )
@@ -16,6 +15,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -56,13 +57,13 @@ def add(subparsers: Any) -> None:
     new.set_defaults(verb="add")
     shown = verbs.add_parser("list", help="list the guests", description="List the guests of the cluster.")
     shown.add_argument("--load", action="store_true", help="measure for a second how busy each guest is")
-    shown.set_defaults(handler=deferred("kvmha.cli.guests.guest", "list_guests"))
+    shown.set_defaults(handler=_list_guests)
     one = verbs.add_parser(
         "show", help="show a guest and its definition", description="Show a guest and its definition."
     )
     one.add_argument("guest", metavar="GUEST")
     one.add_argument("--xml", action="store_true", help="print the definition alone, for a file")
-    one.set_defaults(handler=deferred("kvmha.cli.guests.guest", "show_guest"))
+    one.set_defaults(handler=_show_guest)
     gone = verbs.add_parser(
         "remove",
         help="stop a guest, and remove it from the cluster",
@@ -82,7 +83,7 @@ def add(subparsers: Any) -> None:
     guest_create.add_verbs(verbs)
     setter, editor, taker, logger, undoer = _add_changes(verbs)
     for verb in (new, gone, setter, editor, taker, undoer, *daily):
-        verb.set_defaults(handler=deferred("kvmha.cli.guests.guest_change", "run_verb"))
+        verb.set_defaults(handler=_run_verb)
         add_change_options(verb)
     for verb in (shown, one, logger):
         verb.add_argument("--json", action="store_true", help="print the result as JSON")
@@ -134,7 +135,7 @@ def _add_pause(verbs: Any) -> None:
     )
     for verb, parser in (("pause", pauser), ("resume", resumer)):
         parser.add_argument("guest", metavar="GUEST")
-        parser.set_defaults(verb=verb, handler=deferred("kvmha.cli.guests.guest_pause", "run"))
+        parser.set_defaults(verb=verb, handler=_run_pause)
         add_change_options(parser)
 
 
@@ -153,6 +154,7 @@ def _add_rename(verbs: Any) -> argparse.ArgumentParser:
 
 
 def _add_console(verbs: Any) -> None:
+
     parser = verbs.add_parser(
         "console",
         help="connect to a guest's serial console or screen",
@@ -163,7 +165,7 @@ def _add_console(verbs: Any) -> None:
     kind.add_argument("--vnc", action="store_true", help="offer its screen to a VNC viewer on your machine, by ssh")
     kind.add_argument("--stdio", action="store_true", help="speak VNC on standard input and output, for programs")
     parser.add_argument("--take-over", action="store_true", help="take the serial console from its current user")
-    parser.set_defaults(handler=deferred("kvmha.cli.guests.guest_console", "run"))
+    parser.set_defaults(handler=_run_console)
 
 
 def _add_load(verbs: Any) -> None:
@@ -176,7 +178,7 @@ def _add_load(verbs: Any) -> None:
     parser.add_argument("guest", metavar="GUEST", nargs="?", help="default: all running guests")
     parser.add_argument("--watch", action="store_true", help="keep measuring, also after a migration; Ctrl-C ends it")
     parser.add_argument("--json", action="store_true", help="as JSON, one object per line")
-    parser.set_defaults(handler=deferred("kvmha.cli.guests.guest_load", "run"))
+    parser.set_defaults(handler=_run_load)
 
 
 def _add_try(verbs: Any) -> None:
@@ -202,11 +204,11 @@ def _add_try(verbs: Any) -> None:
     )
     add_repository(parser)
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.guests.guest_try", "run"))
+    parser.set_defaults(handler=_run_try)
 
 
 def _add_changes(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
-    """Add set, edit, take, log and undo, and return their parsers."""
+    """Add these verbs to those of kvmha guest, and return their parsers."""
     setter = verbs.add_parser(
         "set",
         help="change a guest's memory, processors or other settings",
@@ -245,7 +247,7 @@ def _add_changes(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
         description="List the definitions of a guest in the last 100 configurations that Pacemaker keeps on each node.",
     )
     logger.add_argument("guest", metavar="GUEST")
-    logger.set_defaults(handler=deferred("kvmha.cli.guests.guest", "print_log"))
+    logger.set_defaults(handler=_print_log)
     undoer = verbs.add_parser(
         "undo",
         help="go back to a guest's earlier definition",
@@ -261,3 +263,51 @@ def _add_changes(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
     for parser in (setter, editor, taker, undoer):
         add_override(parser, NO_ROOM)
     return setter, editor, taker, logger, undoer
+
+
+def _list_guests(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest import list_guests
+
+    return list_guests(args, host)
+
+
+def _show_guest(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest import show_guest
+
+    return show_guest(args, host)
+
+
+def _run_verb(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest_change import run_verb
+
+    return run_verb(args, host)
+
+
+def _run_pause(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest_pause import run
+
+    return run(args, host)
+
+
+def _run_console(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest_console import run
+
+    return run(args, host)
+
+
+def _run_load(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest_load import run
+
+    return run(args, host)
+
+
+def _run_try(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest_try import run
+
+    return run(args, host)
+
+
+def _print_log(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest import print_log
+
+    return print_log(args, host)

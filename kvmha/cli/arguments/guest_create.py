@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from kvmha.actions.guest_config import machine_fields
-from kvmha.cli.arguments import NO_ROOM, add_change_options, add_override, deferred, minutes
+from kvmha.cli.arguments import NO_ROOM, add_change_options, add_override, minutes
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add_verbs(verbs: Any) -> None:
@@ -80,7 +82,7 @@ def _add_import(verbs: Any) -> None:
     )
     add_override(parser, "continue despite objections, such as snapshots on Proxmox, no KVM, or too little capacity")
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.guests.guest_import", "run"))
+    parser.set_defaults(handler=_run_guest_import)
 
 
 def _add_options(parser: argparse.ArgumentParser, verb: str, *, timeout_min: int) -> None:
@@ -94,4 +96,16 @@ def _add_options(parser: argparse.ArgumentParser, verb: str, *, timeout_min: int
         help=f"give up a first boot that takes longer (default: {timeout_min})",
     )
     add_change_options(parser)
-    parser.set_defaults(verb=verb, handler=deferred("kvmha.cli.guests.guest_create", "run_verb"))
+    parser.set_defaults(verb=verb, handler=_run_verb)
+
+
+def _run_guest_import(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest_import import run
+
+    return run(args, host)
+
+
+def _run_verb(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest_create import run_verb
+
+    return run_verb(args, host)

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, deferred, seconds
+from kvmha.cli.arguments import add_change_options, seconds
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 EXIT_CODES = "Exit code 0: done, or it waits for the next start; 1: the definition has it, and {}; 2: refused."
 
@@ -30,14 +32,14 @@ def add_verbs(verbs: Any) -> None:
     cdrom.add_argument("--boot-once", action="store_true", help="boot from it at the guest's next start, that one time")
     cdrom.add_argument("--drive", metavar="TARGET", help="the drive, such as sdb; by default the first empty one")
     cdrom.add_argument("--force", action="store_true", help="open a tray that the guest has locked")
-    cdrom.set_defaults(handler=deferred("kvmha.cli.guests.guest_devices", "change_medium"))
+    cdrom.set_defaults(handler=_change_medium)
     listing, changes = _add_nic(verbs)
     bridges = verbs.add_parser(
         "bridges",
         help="list the bridges for guests",
         description="List the bridges of this node, and name the other nodes that lack one.",
     )
-    bridges.set_defaults(handler=deferred("kvmha.cli.guests.guest_devices", "list_bridges"))
+    bridges.set_defaults(handler=_list_bridges)
     for parser in (cdrom, *changes):
         parser.add_argument(
             "--override",
@@ -62,7 +64,7 @@ def _add_nic(verbs: Any) -> tuple[argparse.ArgumentParser, tuple[argparse.Argume
     listing = actions.add_parser(
         "list", help="list them", description="List the interfaces, with their IP addresses as far as they are known."
     )
-    listing.set_defaults(handler=deferred("kvmha.cli.guests.guest_devices", "list_interfaces"))
+    listing.set_defaults(handler=_list_interfaces)
     adder = actions.add_parser("add", help="add one", description="Add an interface on a bridge.")
     setter = actions.add_parser(
         "set",
@@ -86,5 +88,29 @@ def _add_nic(verbs: Any) -> tuple[argparse.ArgumentParser, tuple[argparse.Argume
         "--timeout", type=seconds, default=30, metavar="TIME", help="how long to wait for the guest (default: 30s)"
     )
     for action, parser in (("add", adder), ("set", setter), ("remove", remover)):
-        parser.set_defaults(action=action, handler=deferred("kvmha.cli.guests.guest_devices", "change_interface"))
+        parser.set_defaults(action=action, handler=_change_interface)
     return listing, (adder, setter, remover)
+
+
+def _change_medium(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest_devices import change_medium
+
+    return change_medium(args, host)
+
+
+def _list_bridges(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest_devices import list_bridges
+
+    return list_bridges(args, host)
+
+
+def _list_interfaces(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest_devices import list_interfaces
+
+    return list_interfaces(args, host)
+
+
+def _change_interface(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.guests.guest_devices import change_interface
+
+    return change_interface(args, host)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import deferred
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -43,4 +44,10 @@ def add(subparsers: Any) -> None:
     )
     check.add_argument("--rules", action="store_true", help="list all rules, and check nothing")
     check.add_argument("--json", action="store_true", help="as JSON")
-    check.set_defaults(handler=deferred("kvmha.cli.configuration.host_check", "check_host"))
+    check.set_defaults(handler=_check_host)
+
+
+def _check_host(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.configuration.host_check import check_host
+
+    return check_host(args, host)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, add_override, deferred
+from kvmha.cli.arguments import add_change_options, add_override
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -31,14 +34,14 @@ def add(subparsers: Any) -> None:
         "--checksum", "--sha256", "--sha512", metavar="SUM", help="refuse a file with another SHA-256 or SHA-512"
     )
     addition.add_argument("--size", metavar="BYTES", type=int, default=0, help="refuse an image of another size")
-    addition.set_defaults(handler=deferred("kvmha.cli.disks.image", "add"))
+    addition.set_defaults(handler=_add)
     listing = verbs.add_parser(
         "list",
         help="show the images, their nodes and their guests",
         description="Show the images, the nodes that have a copy, and the guests that have one in a drive.",
     )
     listing.add_argument("--json", action="store_true", help="as JSON")
-    listing.set_defaults(handler=deferred("kvmha.cli.disks.image", "print_images"))
+    listing.set_defaults(handler=_print_images)
     removal = verbs.add_parser(
         "remove",
         help="delete an image on all nodes",
@@ -46,7 +49,25 @@ def add(subparsers: Any) -> None:
         "code 0: removed; 1: it failed; 2: refused, and nothing was changed.",
     )
     removal.add_argument("name", metavar="NAME")
-    removal.set_defaults(handler=deferred("kvmha.cli.disks.image", "remove"))
+    removal.set_defaults(handler=_remove)
     for verb in (addition, removal):
         add_override(verb, "continue although an online node does not answer")
         add_change_options(verb)
+
+
+def _add(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.disks.image import add
+
+    return add(args, host)
+
+
+def _print_images(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.disks.image import print_images
+
+    return print_images(args, host)
+
+
+def _remove(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.disks.image import remove
+
+    return remove(args, host)

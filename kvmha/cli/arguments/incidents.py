@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, deferred
+import argparse
+
+from kvmha.cli.arguments import add_change_options
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
+
+    from kvmha.host import Host
 
 DEFAULT_LIMIT = 20
 
@@ -31,4 +35,10 @@ def add(subparsers: Any) -> None:
         action="store_true",
         help="write and send the reports that are due, if this node is the coordinator (kvmha-incidents.service does)",
     )
-    parser.set_defaults(handler=deferred("kvmha.cli.monitoring.incidents", "run"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.monitoring.incidents import run
+
+    return run(args, host)

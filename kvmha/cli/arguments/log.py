@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import deferred
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -28,4 +29,10 @@ def add(subparsers: Any) -> None:
     )
     parser.add_argument("--node", metavar="NODE", action="append", default=[], help="only this node; can be repeated")
     parser.add_argument("--json", action="store_true", help="as JSON, one object per line")
-    parser.set_defaults(handler=deferred("kvmha.cli.monitoring.log", "run"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.monitoring.log import run
+
+    return run(args, host)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, add_override, deferred
+from kvmha.cli.arguments import add_change_options, add_override
 from kvmha.cli.arguments.preflight import add_target
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -41,4 +44,10 @@ def add(subparsers: Any) -> None:
         "--no-probe", action="store_true", help="measure neither how fast the guest writes nor its performance"
     )
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.maintenance.migrate", "handler"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.maintenance.migrate import handler
+
+    return handler(args, host)

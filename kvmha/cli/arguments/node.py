@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import deferred
 from kvmha.cli.arguments.cluster import SETUP_CODES, add_setup_arguments
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 COMMON = (
     "The host needs the package, its addresses, the storage of the pools, and root's ssh. It gets its certificate, its "
@@ -32,4 +34,10 @@ def add(subparsers: Any) -> None:
         verb = verbs.add_parser(name, help=summary, description=f"{description} {COMMON} {SETUP_CODES}")
         verb.add_argument("node", metavar="NODE", help="the node's name in cluster.yaml")
         add_setup_arguments(verb)
-        verb.set_defaults(handler=deferred("kvmha.cli.configuration.cluster_setup", "join_node"), join_as=name)
+        verb.set_defaults(handler=_join_node, join_as=name)
+
+
+def _join_node(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.configuration.cluster_setup import join_node
+
+    return join_node(args, host)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, deferred
+from kvmha.cli.arguments import add_change_options
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -27,7 +30,7 @@ def add(subparsers: Any) -> None:
         help="only measure if the last sample is five minutes old, send alerts, and print nothing (kvmha-pools.service "
         "does so)",
     )
-    listing.set_defaults(handler=deferred("kvmha.cli.disks.pool", "print_pools"))
+    listing.set_defaults(handler=_print_pools)
     prune = verbs.add_parser(
         "prune",
         help="delete disks that have been unused for seven days",
@@ -41,7 +44,7 @@ def add(subparsers: Any) -> None:
         "--now", action="store_true", help="delete that disk if it is unused, without waiting seven days"
     )
     prune.add_argument("--confirm", metavar="DISK", help="with --now, the disk's name again: delete without a question")
-    prune.set_defaults(handler=deferred("kvmha.cli.disks.pool", "prune"))
+    prune.set_defaults(handler=_prune)
     repair = verbs.add_parser(
         "repair",
         help="give a node the replicas that it lacks",
@@ -59,6 +62,24 @@ def add(subparsers: Any) -> None:
     repair.add_argument(
         "--pool", metavar="POOL", help="with --device, the pool that gets it, if several disks are dead"
     )
-    repair.set_defaults(handler=deferred("kvmha.cli.disks.pool", "repair"))
+    repair.set_defaults(handler=_repair)
     for verb in (prune, repair):
         add_change_options(verb)
+
+
+def _print_pools(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.disks.pool import print_pools
+
+    return print_pools(args, host)
+
+
+def _prune(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.disks.pool import prune
+
+    return prune(args, host)
+
+
+def _repair(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.disks.pool import repair
+
+    return repair(args, host)

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import deferred
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -24,10 +24,16 @@ def add(subparsers: Any) -> None:
     parser.add_argument("--measure-path", action="store_true", help="send 32 MiB to measure the path")
     parser.add_argument("--no-probe", action="store_true", help="do not measure how fast the guest writes")
     parser.add_argument("--json", action="store_true", help="print JSON")
-    parser.set_defaults(handler=deferred("kvmha.cli.maintenance.preflight", "handler"))
+    parser.set_defaults(handler=_run)
 
 
 def add_target(parser: argparse.ArgumentParser, text: str) -> None:
     """Let a target be named after the guest, or with --to."""
     parser.add_argument("node", metavar="NODE", nargs="?", help=text)
     parser.add_argument("--to", metavar="NODE", help="the same")
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.maintenance.preflight import handler
+
+    return handler(args, host)

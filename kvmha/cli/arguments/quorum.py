@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import deferred
 from kvmha.tools.corosync import corosync_conf
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -34,4 +36,10 @@ def add(subparsers: Any) -> None:
     )
     parser.add_argument("--cold", action="store_true", help="the nodes have just booted, in these partitions")
     parser.add_argument("--json", action="store_true", help="as JSON")
-    parser.set_defaults(handler=deferred("kvmha.cli.failover.quorum", "run"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.failover.quorum import run
+
+    return run(args, host)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import deferred
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -18,4 +19,10 @@ def add(subparsers: Any) -> None:
     )
     parser.add_argument("id", metavar="ID", help="the decision's id, from kvmha decisions")
     parser.add_argument("--json", action="store_true", help="as JSON")
-    parser.set_defaults(handler=deferred("kvmha.cli.monitoring.replay", "show"))
+    parser.set_defaults(handler=_show)
+
+
+def _show(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.monitoring.replay import show
+
+    return show(args, host)

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import argparse
+
 from kvmha.cli import cluster_options
-from kvmha.cli.arguments import add_change_options, deferred
+from kvmha.cli.arguments import add_change_options
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -26,4 +30,10 @@ def add(subparsers: Any) -> None:
     )
     parser.add_argument("--here", action="store_true", help="only the measurements of this node")
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.failover.rto", "run"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.failover.rto import run
+
+    return run(args, host)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, deferred, seconds
+from kvmha.cli.arguments import add_change_options, seconds
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -34,7 +37,7 @@ def _add_status(verbs: Any) -> None:
         "only, or the standby site does not answer the home site; 2: no site is set up.",
     )
     parser.add_argument("--json", action="store_true", help="as JSON")
-    parser.set_defaults(handler=deferred("kvmha.cli.sites.site_status", "run"))
+    parser.set_defaults(handler=_run_status)
 
 
 def _add_pull(verbs: Any) -> None:
@@ -54,7 +57,7 @@ def _add_pull(verbs: Any) -> None:
         "repository (kvmha-site-pull.timer does so every 5 minutes)",
     )
     add_change_options(pull)
-    pull.set_defaults(handler=deferred("kvmha.cli.sites.site_pull", "pull_guests"))
+    pull.set_defaults(handler=_pull_guests)
     forget = verbs.add_parser(
         "forget",
         help="delete a replica",
@@ -74,7 +77,7 @@ def _add_pull(verbs: Any) -> None:
         help="the guest's name again, or with --lost the name of the home site, instead of typing it",
     )
     add_change_options(forget)
-    forget.set_defaults(handler=deferred("kvmha.cli.sites.site_forget", "forget_guest"))
+    forget.set_defaults(handler=_forget_guest)
 
 
 def _add_point(parser: Any) -> None:
@@ -97,7 +100,7 @@ def _add_rehearse(verbs: Any) -> None:
     _add_point(parser)
     parser.add_argument("--report", metavar="FILE", help="also write the report to this file, as HTML")
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.sites.site_rehearse", "run"))
+    parser.set_defaults(handler=_run_rehearse)
 
 
 def _add_switch(verbs: Any) -> None:
@@ -116,7 +119,7 @@ def _add_switch(verbs: Any) -> None:
         "refused while a host of the home site answers",
     )
     _add_point(switch)
-    switch.set_defaults(handler=deferred("kvmha.cli.sites.site_switch", "switch_guests"))
+    switch.set_defaults(handler=_switch_guests)
     back = verbs.add_parser(
         "back",
         help="move guests back to their home site",
@@ -140,7 +143,7 @@ def _add_switch(verbs: Any) -> None:
     back.add_argument(
         "--override", action="store_true", help="continue although changes of a definition do not come back"
     )
-    back.set_defaults(handler=deferred("kvmha.cli.sites.site_switch", "return_guests"))
+    back.set_defaults(handler=_return_guests)
     for parser in (switch, back):
         parser.add_argument("guests", metavar="GUEST", nargs="*", help="the guests, in this order")
         parser.add_argument("--all", action="store_true", help="all guests, by their priority")
@@ -166,7 +169,7 @@ def _add_watch(verbs: Any) -> None:
         help="only ask, so that this node starts none of them (kvmha-site-boot.service does so before Pacemaker)",
     )
     add_change_options(watch)
-    watch.set_defaults(handler=deferred("kvmha.cli.sites.site_switch", "watch_standby"))
+    watch.set_defaults(handler=_watch_standby)
     answer = verbs.add_parser(
         "answer",
         help="answer the other site, which calls this by ssh",
@@ -174,4 +177,52 @@ def _add_watch(verbs: Any) -> None:
         'taken. It works as a forced command in root\'s authorized_keys: restrict,command="kvmha site answer".',
     )
     answer.add_argument("request", metavar="REQUEST", nargs="?", help="JSON (default: from SSH_ORIGINAL_COMMAND)")
-    answer.set_defaults(handler=deferred("kvmha.cli.sites.site_switch", "answer_other"))
+    answer.set_defaults(handler=_answer_other)
+
+
+def _run_status(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.sites.site_status import run
+
+    return run(args, host)
+
+
+def _pull_guests(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.sites.site_pull import pull_guests
+
+    return pull_guests(args, host)
+
+
+def _forget_guest(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.sites.site_forget import forget_guest
+
+    return forget_guest(args, host)
+
+
+def _run_rehearse(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.sites.site_rehearse import run
+
+    return run(args, host)
+
+
+def _switch_guests(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.sites.site_switch import switch_guests
+
+    return switch_guests(args, host)
+
+
+def _return_guests(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.sites.site_switch import return_guests
+
+    return return_guests(args, host)
+
+
+def _watch_standby(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.sites.site_switch import watch_standby
+
+    return watch_standby(args, host)
+
+
+def _answer_other(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.sites.site_switch import answer_other
+
+    return answer_other(args, host)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, deferred
+from kvmha.cli.arguments import add_change_options
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -31,7 +34,7 @@ def add(subparsers: Any) -> None:
     )
     create.add_argument("--name", metavar="NAME", help="a name for the snapshot, such as before-upgrade")
     create.add_argument("--note", metavar="TEXT", default="", help="a note of one line, shown by kvmha snapshot list")
-    create.set_defaults(handler=deferred("kvmha.cli.backups.snapshot", "create"))
+    create.set_defaults(handler=_create)
     listing = verbs.add_parser(
         "list",
         help="list snapshots",
@@ -40,7 +43,7 @@ def add(subparsers: Any) -> None:
     )
     listing.add_argument("guest", metavar="GUEST", nargs="?", default="", help="only the disks of this guest")
     listing.add_argument("--json", action="store_true", help="as JSON")
-    listing.set_defaults(handler=deferred("kvmha.cli.backups.snapshot", "print_snapshots"))
+    listing.set_defaults(handler=_print_snapshots)
     restore = verbs.add_parser(
         "restore",
         help="bring a guest's disks back to a snapshot",
@@ -62,7 +65,7 @@ def add(subparsers: Any) -> None:
         "--abort", action="store_true", help="take back an interrupted restore now, of a snapshot or of a backup"
     )
     restore.add_argument("--confirm", metavar="GUEST", help="the guest's name again: restore without a question")
-    restore.set_defaults(handler=deferred("kvmha.cli.backups.snapshot", "restore"))
+    restore.set_defaults(handler=_restore)
     remove = verbs.add_parser(
         "remove",
         help="remove a snapshot",
@@ -72,6 +75,30 @@ def add(subparsers: Any) -> None:
     remove.add_argument("guest", metavar="GUEST", help="the guest's name; it may have been removed since")
     remove.add_argument("id", metavar="ID", help="the snapshot's id or name")
     remove.add_argument("--confirm", metavar="GUEST", help="the guest's name again; not needed, but checked")
-    remove.set_defaults(handler=deferred("kvmha.cli.backups.snapshot", "remove"))
+    remove.set_defaults(handler=_remove)
     for verb in (create, restore, remove):
         add_change_options(verb)
+
+
+def _create(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.snapshot import create
+
+    return create(args, host)
+
+
+def _print_snapshots(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.snapshot import print_snapshots
+
+    return print_snapshots(args, host)
+
+
+def _restore(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.snapshot import restore
+
+    return restore(args, host)
+
+
+def _remove(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.backups.snapshot import remove
+
+    return remove(args, host)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from kvmha.cli import cluster_options
-from kvmha.cli.arguments import deferred
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -31,4 +33,10 @@ def add(subparsers: Any) -> None:
         help="as one page for a browser, with the recovery time of each guest, the last outages and drills; - for "
         "standard output; while the cluster does not answer, the page says that",
     )
-    parser.set_defaults(handler=deferred("kvmha.cli.monitoring.status", "run"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.monitoring.status import run
+
+    return run(args, host)

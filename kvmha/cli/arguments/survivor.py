@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from kvmha.cli import cluster_options
-from kvmha.cli.arguments import add_change_options, deferred
+from kvmha.cli.arguments import add_change_options
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -27,4 +30,10 @@ def add(subparsers: Any) -> None:
         help="do nothing unless this node coordinates the cluster (for a timer on both nodes)",
     )
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.failover.survivor", "run"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.failover.survivor import run
+
+    return run(args, host)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import deferred
-
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -23,4 +24,10 @@ def add(subparsers: Any) -> None:
     )
     parser.add_argument("--here", action="store_true", help="only the tasks of this node")
     parser.add_argument("--json", action="store_true", help="as JSON")
-    parser.set_defaults(handler=deferred("kvmha.cli.monitoring.tasks", "run"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.monitoring.tasks import run
+
+    return run(args, host)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from kvmha.cli.arguments import add_change_options, add_override_gate, add_watch, deferred
+from kvmha.cli.arguments import add_change_options, add_override_gate
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -24,7 +27,7 @@ def add(subparsers: Any) -> None:
         "moved. Exit code 0: the update can be run; 1: something prevents it, and is named; 2: bad input.",
     )
     plan.add_argument("--node", metavar="NODE", help="only this node")
-    plan.set_defaults(handler=deferred("kvmha.cli.maintenance.update", "print_plan"))
+    plan.set_defaults(handler=_print_plan)
     _add_run(verbs)
     status = verbs.add_parser(
         "status",
@@ -33,7 +36,7 @@ def add(subparsers: Any) -> None:
         "shows the same.",
     )
     status.add_argument("--html", metavar="FILE", help="write it as HTML")
-    status.set_defaults(handler=deferred("kvmha.cli.maintenance.update", "print_status"))
+    status.set_defaults(handler=_print_status)
     for verb in (plan, status):
         verb.add_argument("--json", action="store_true", help="as JSON")
 
@@ -60,6 +63,31 @@ def _add_run(verbs: Any) -> None:
         help="go on although guests cannot migrate from an updated node to an old one, or an old one cannot join again",
     )
     add_override_gate(parser, "run although this gate is closed (kvmha update plan names the closed ones)")
-    add_watch(parser)
+    parser.add_argument(
+        "--watch",
+        metavar="GUEST=tcp://HOST:PORT",
+        action="append",
+        default=[],
+        help="query this service continuously, as a client (services of the description and floating IPs are always "
+        "queried)",
+    )
     add_change_options(parser)
-    parser.set_defaults(handler=deferred("kvmha.cli.maintenance.update_run", "run_update"))
+    parser.set_defaults(handler=_run_update)
+
+
+def _print_plan(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.maintenance.update import print_plan
+
+    return print_plan(args, host)
+
+
+def _print_status(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.maintenance.update import print_status
+
+    return print_status(args, host)
+
+
+def _run_update(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.maintenance.update_run import run_update
+
+    return run_update(args, host)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from kvmha.cli import cluster_options
-from kvmha.cli.arguments import deferred
 from kvmha.cluster.whatif.event_table import EVENTS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    import argparse
     from typing import Any
+
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -27,4 +29,10 @@ def add(subparsers: Any) -> None:
     cluster_options.add_options(parser)
     parser.add_argument("--svg", metavar="FILE", help="also write the timeline as an image")
     parser.add_argument("--json", action="store_true", help="as JSON")
-    parser.set_defaults(handler=deferred("kvmha.cli.failover.whatif", "run"))
+    parser.set_defaults(handler=_run)
+
+
+def _run(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.failover.whatif import run
+
+    return run(args, host)

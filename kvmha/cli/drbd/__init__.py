@@ -7,9 +7,13 @@ printed as a command.
 
 from __future__ import annotations
 
-from typing import Any
+import argparse
+from typing import TYPE_CHECKING, Any
 
-from kvmha.cli.arguments import add_change_options, deferred, seconds
+from kvmha.cli.arguments import add_change_options, seconds
+
+if TYPE_CHECKING:
+    from kvmha.host import Host
 
 
 def add(subparsers: Any) -> None:
@@ -34,7 +38,7 @@ def _add_status(verbs: Any) -> None:
     verb.add_argument("resource", nargs="?", metavar="RESOURCE", help="only this resource")
     verb.add_argument("--here", action="store_true", help="only this node's own view")
     verb.add_argument("--json", action="store_true", help="as JSON")
-    verb.set_defaults(handler=deferred("kvmha.cli.drbd.status", "run"))
+    verb.set_defaults(handler=_run_status)
 
 
 def _add_sync(verbs: Any) -> None:
@@ -47,7 +51,7 @@ def _add_sync(verbs: Any) -> None:
     verb.add_argument("resource", metavar="RESOURCE")
     verb.add_argument("--once", action="store_true", help="print the progress once, and do not wait")
     verb.add_argument("--json", action="store_true", help="as JSON, one object to a line")
-    verb.set_defaults(handler=deferred("kvmha.cli.drbd.sync", "run"))
+    verb.set_defaults(handler=_run_sync)
 
 
 def _add_verify(verbs: Any) -> None:
@@ -73,7 +77,7 @@ def _add_verify(verbs: Any) -> None:
         "--measure-disks", action="store_true", help="measure how fast each side reads: 30 s each, by fio"
     )
     add_change_options(verb)
-    verb.set_defaults(handler=deferred("kvmha.cli.drbd.verify", "run"))
+    verb.set_defaults(handler=_run_verify)
 
 
 def _add_mend(verbs: Any) -> None:
@@ -89,7 +93,7 @@ def _add_mend(verbs: Any) -> None:
     verb.add_argument("--confirm", metavar="RESOURCE", help="the resource's name, if data are overwritten by zeros")
     verb.add_argument("--no-wait", action="store_true", help="do not wait until all replicas are up to date")
     add_change_options(verb)
-    verb.set_defaults(handler=deferred("kvmha.cli.drbd.mend", "run"))
+    verb.set_defaults(handler=_run_mend)
 
 
 def _add_heal(verbs: Any) -> None:
@@ -111,7 +115,7 @@ def _add_heal(verbs: Any) -> None:
         "if both nodes can be reached)",
     )
     add_change_options(verb)
-    verb.set_defaults(handler=deferred("kvmha.cli.drbd.heal", "run"))
+    verb.set_defaults(handler=_run_heal)
 
 
 def _add_promote(verbs: Any) -> None:
@@ -133,4 +137,40 @@ def _add_promote(verbs: Any) -> None:
         help="how long to wait for the promotion (default: %(default)s)",
     )
     add_change_options(verb)
-    verb.set_defaults(handler=deferred("kvmha.cli.drbd.promote", "run"))
+    verb.set_defaults(handler=_run_promote)
+
+
+def _run_status(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.status import run
+
+    return run(args, host)
+
+
+def _run_sync(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.sync import run
+
+    return run(args, host)
+
+
+def _run_verify(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.verify import run
+
+    return run(args, host)
+
+
+def _run_mend(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.mend import run
+
+    return run(args, host)
+
+
+def _run_heal(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.heal import run
+
+    return run(args, host)
+
+
+def _run_promote(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.cli.drbd.promote import run
+
+    return run(args, host)

@@ -160,8 +160,10 @@ def _table_rows(judged: Sequence[PathProof], *, now: float) -> Iterator[tuple[st
         if trial is None:
             yield path.target, path.device, path.node, "untried", "-", "-", "-", "never", "never"
             continue
-        percentiles = (fencing_proof.percentile(trial.seconds, part) for part in (50, 90, 100))
-        times = [f"{value:.2f} s" if trial.seconds else "-" for value in percentiles]
+        times = [
+            f"{value:.2f} s" if trial.seconds else "-"
+            for value in (*(fencing_proof.percentile(trial.seconds, part) for part in (50, 90, 100)),)
+        ]
         ages = [format_age(now - at) if at else "never" for at in (trial.at, trial.cycled_at)]
         yield path.target, path.device, path.node, trial.state, *times, *ages
 
