@@ -250,3 +250,12 @@ def refuse_old_nodes(access: NodeAccess, nodes: Iterable[str]) -> None:
                 raise UserError(str(OldNodeError(node)))
 
     run_parallel(*(functools.partial(check, node) for node in nodes if node != access.here))
+
+
+def hand_over(access: NodeAccess, node: str, words: Sequence[str], launcher: Sequence[str] = ()) -> int:
+    """Have another node run the user's command with the user's input and output, and return its exit code.
+
+    That is no call: kvmha reads nothing of it. Raises UserError if that node has an older kvmha.
+    """
+    refuse_old_nodes(access, [node])
+    return access.run_interactive(node, *launcher, "kvmha", *words)

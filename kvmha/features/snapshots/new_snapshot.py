@@ -22,6 +22,7 @@ from kvmha.host import CommandError, Host, system_log
 from kvmha.host.interruption import Undisturbed
 from kvmha.nodes import own_name
 from kvmha.nodes.access import UNREACHED, NodeAccess
+from kvmha.nodes.calls import hand_over
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.backups import disk_snapshots
 from kvmha.policy.backups.disk_snapshots import CREATE_LIMIT_PERCENT, UNDO, DiskSnapshot
@@ -187,7 +188,7 @@ class ImageMaker:
 def run_on_node(host: Host, node: str, words: Sequence[str]) -> int:
     """Have the guest's node run kvmha snapshot and print the result; return its exit code. Raises CommandError."""
     as_author = ("env", *variables) if (variables := list_author_variables()) else ()
-    code = NodeAccess(host).run_interactive(node, *as_author, "kvmha", "snapshot", *words)
+    code = hand_over(NodeAccess(host), node, ("snapshot", *words), launcher=as_author)
     if code == UNREACHED:
         raise CommandError((f"{node}:",), "cannot log in as root (run the command there)")
     return code

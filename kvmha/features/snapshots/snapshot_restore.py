@@ -30,6 +30,7 @@ from kvmha.features.snapshots.snapshot_images import GuestImages
 from kvmha.host import CommandError, CommandMissing, Host
 from kvmha.host.interruption import Undisturbed
 from kvmha.nodes.access import UNREACHED, NodeAccess
+from kvmha.nodes.calls import hand_over
 from kvmha.policy.backups.disk_snapshots import DiskSnapshot, join_parts
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.disks.pools import PoolDisk
@@ -81,7 +82,7 @@ def restore_on_node(host: Host, node: str, guest: str, words: Sequence[str]) -> 
         "the restore may have begun there, and may go on", advise(f"kvmha log --guest {guest}", "shows it")
     )
     try:
-        code = NodeAccess(host).run_interactive(node, "kvmha", "snapshot", "restore", guest, *words)
+        code = hand_over(NodeAccess(host), node, ("snapshot", "restore", guest, *words))
     except KeyboardInterrupt:
         raise CommandError((f"{node}:",), "stopped waiting for the restore: " + unknown) from None
     if code == UNREACHED:

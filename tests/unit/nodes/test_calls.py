@@ -37,8 +37,6 @@ OWN_VERBS = {
     "features/power/other_work.py": "drill abort on this node",
     "features/site/link.py": "site answer, which the other site's key allows word for word",
     "features/snapshots/interrupted_restores.py": "snapshot restore on this node",
-    "features/snapshots/new_snapshot.py": "the user's own command on the guest's node; its output is not read",
-    "features/snapshots/snapshot_restore.py": "the same",
     "features/update/handover.py": "the user's own command goes on in a service of another node",
     "nodes/calls.py": "the call",
     "nodes/previous_release.py": "the seam",
