@@ -32,7 +32,7 @@ from kvmha.features.apply import apply_plan, described_definitions
 from kvmha.policy import placement
 from kvmha.policy.placement import admission
 from kvmha.record import Record, plain
-from kvmha.store import decision_journal
+from kvmha.store import decision_journal, decision_reader
 from kvmha.store.files import DECISIONS
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
@@ -268,7 +268,7 @@ def measure_journal(host: Stopwatch, guests: int, folder: str) -> float:
         (first,) = Path(folder).glob(f"*{DECISIONS.suffix}")
         for number in range(1, 10 * guests):
             first.with_name(f"{number:06d}{first.name}").write_bytes(first.read_bytes())
-        entries, seconds = timed(lambda: list(decision_journal.read_entries(host)))
+        entries, seconds = timed(lambda: list(decision_reader.read_entries(host)))
     assert len(entries) == 10 * guests
     return seconds
 

@@ -102,8 +102,8 @@ def node(tmp_path):
 
 def test_each_step_of_the_watch_names_its_triggers_and_each_trigger_has_a_step():
     steps = run.list_steps(Mock(), Mock(), Mock(), print, Mock())
-    assert all(step.wakes_on for step in steps)
-    assert {trigger for step in steps for trigger in step.wakes_on} == set(triggers.ALL)
+    assert {step.func for step in steps} == {step for step, own in triggers.OF_STEPS.items() if own}
+    assert set().union(*triggers.OF_STEPS.values()) == set(triggers.ALL)
 
 
 def test_no_unit_asks_a_shell_script(checkout):

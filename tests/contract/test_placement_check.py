@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.features.migration import placement_check
 from kvmha.features.migration.context import MigrationContext
 from kvmha.host import OUTPUT_LIMIT, Completed, Host
@@ -47,7 +48,7 @@ def foretold(*, constraints="", meta="", others="", at="n2"):
     if host.which("crm_simulate") is None:
         pytest.skip("not installed: crm_simulate (apt install pacemaker-cli-utils)")
     sight = MigrationContext(host)
-    return placement_check.predict_placement(sight, sight.guest("web1"), "n2")
+    return placement_check.predict_placement(sight, GuestResource(sight, "web1"), "n2")
 
 
 DB = '<primitive id="db" class="ocf" provider="pacemaker" type="Dummy"/>'

@@ -6,7 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from kvmha.features.reconcile import transition_loops
+from kvmha.cluster.state.live import LiveCluster
+from kvmha.features.reconcile import left_holds, transition_loops
 from kvmha.policy.cluster.holds import DEFERRED_START
 from kvmha.policy.cluster.scheduler_plan import list_stuck
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
@@ -53,14 +54,14 @@ class Live:
         return bool(list_stuck(crm_simulate.plan_graph(HOST, self.path.read_text())))
 
     def watch(self):
-        """Run the step, with the patience over."""
+        """Run the two steps, with the patience over."""
         document = cib.load(self.path.read_text())
         shown = HOST.run("crm_mon", "--output-as=xml", "--inactive", timeout=60, env={"CIB_file": str(self.path)})
-        context = SimpleNamespace(
-            host=HOST, document=document, records=document.records, status=crm_mon.parse(shown.out), edit=self.edit
-        )
+        live = LiveCluster(HOST, document)
+        live._status, live.edit = crm_mon.parse(shown.out), self.edit
         retries = SimpleNamespace(is_due=lambda _subject, cause: not cause)
-        return transition_loops.break_loops(context, retries, self.said.append)
+        is_done = transition_loops.break_loops(live, retries, self.said.append)
+        return left_holds.sweep(live, None, retries, self.said.append) and is_done
 
     def run(self):
         """Carry out one transition, and return its actions on the guest and its replicas."""

@@ -14,7 +14,7 @@ from kvmha.cluster.description import cluster_yaml, render
 from kvmha.cluster.state.cluster import gather_snapshot
 from kvmha.host import Host
 from kvmha.policy.guests import start_files
-from kvmha.store import decision_journal
+from kvmha.store import decision_reader
 from kvmha.store.attributes import START_FILES
 from kvmha.store.files import DECISIONS
 from tests.places import relocate
@@ -393,7 +393,7 @@ def test_an_answer_is_written_down_with_what_the_scheduler_said_and_judged_again
 ):
     relocate(monkeypatch, DECISIONS, str(tmp_path / "decisions"))
     ask("kill n1 then kill n2")
-    (entry,) = decision_journal.read_entries(HOST)
+    (entry,) = decision_reader.read_entries(HOST)
     assert (entry.kind, entry.subject) == ("whatif", "what if kill n1 then kill n2")
     assert "web1" in entry.guests
     assert main(["replay", entry.id], HOST) == 0

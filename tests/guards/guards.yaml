@@ -584,7 +584,7 @@ loop-in-standby-stops-no-guest:
 blocked-guest-leaves-failed-replica:
   harm: a banned guest stays without a disk beside a host with its data
   file: features/reconcile/failed_migrations.py
-  text: '_find_failed_replica(context, guest) or '
+  text: '_find_failed_replica(live, guest) or '
   tests:
     - sim/test_transition_loops.py::test_a_banned_guest_that_loses_its_disk_and_the_link_restarts_on_the_host_with_its_data[blocked-by-its-migration]
 
@@ -717,7 +717,7 @@ score-rises-after-migration:
 disk-copy-reverts-only-held:
   harm: the copied disks are removed although the guest may have started from them
   file: features/migration/disk_copy.py
-  text: 'if move_constraint.find_copy_source(root, self.guest.name) != self.source:'
+  text: 'if holds.find_copy_source(root, self.guest.name) != self.source:'
   instead: 'if False:'
   tests:
     - sim/test_disk_copy.py::test_nothing_is_reverted_if_the_cluster_no_longer_holds_the_guest
@@ -733,7 +733,7 @@ aborted-cold-move-returns:
 paused-source-is-unblocked:
   harm: a guest whose target is lost in the hand-over stays paused until a person comes
   file: features/reconcile/run.py
-  text: 'Step(lambda: unblock_paused_sources(live, saying("paused source")), (on.status, on.domains, on.agent_notes)),'
+  text: 'partial(unblock_paused_sources, live, saying("paused source")),'
   instead: ''
   tests:
     - sim/test_paused_source.py::test_the_watch_has_the_guest_restarted_once
@@ -749,7 +749,7 @@ stale-memory-is-recorded:
 monitor-after-maintenance:
   harm: a guest that was once paused has no monitor after maintenance, and stays down after a crash
   file: features/reconcile/history.py
-  text: 'entries += list_cancelled_remarks(host, live, here)'
+  text: 'entries += list_cancelled_remarks(host, document, here)'
   instead: 'pass'
   tests:
     - sim/test_cancelled_monitors.py::test_a_guest_that_crashes_after_maintenance_is_restarted
@@ -1222,7 +1222,7 @@ address-not-critical:
 retry-disturbs-nothing:
   harm: the watch forgets a failure, and so draws a healthy guest back to the node on which it has crashed
   file: features/reconcile/failed_starts.py
-  text: ' and not _would_disturb(context, live, resource.id)'
+  text: ' and not _would_disturb(live, document, resource.id)'
   tests:
     - sim/test_repeated_faults.py::test_no_failure_is_forgotten_if_that_would_draw_the_running_guest_back
 
@@ -1243,7 +1243,7 @@ fence-devices-before-fencing:
 old-form-restart:
   harm: the watch restarts a guest by giving its probe today's form
   file: features/reconcile/old_forms.py
-  text: 'if not LiveCluster(context.host, context.document.edited(edit_all)).is_quiet():'
+  text: 'if not LiveCluster(live.host, live.document.edited(edit_all)).is_quiet():'
   instead: 'if False:'
   tests:
     - sim/test_stored_formats.py::test_a_probe_stays_while_its_change_would_restart_the_guest
@@ -1251,7 +1251,7 @@ old-form-restart:
 old-form-in-maintenance:
   harm: the watch changes the parameters of a guest that its administrator has taken from the cluster
   file: features/reconcile/old_forms.py
-  text: ' or not _may_act(context, guest.id)'
+  text: ' or not _may_act(live, guest.id)'
   tests:
     - sim/test_stored_formats.py::test_a_later_address_counts_more_than_that_of_the_script_and_maintenance_is_waited_for
 
@@ -1411,7 +1411,7 @@ resume-second-copy:
   harm: a paused guest is resumed while a second copy runs
   file: features/guests/pause.py
   text: '= gather_run_states(live).get'
-  instead: '= gather_run_states(host, live, status, only=name).get'
+  instead: '= gather_run_states(live, only=name).get'
   tests:
     - sim/test_status.py::test_a_guest_is_not_resumed_beside_a_second_copy
 
@@ -1859,7 +1859,7 @@ prune-now-only-unused:
 paused-for-room-has-copy:
   harm: a guest that waits for room is resumed although a migration has left it on another node too
   file: features/reconcile/full_pools.py
-  text: 'if _may_have_copy(context, guest):'
+  text: 'if _may_have_copy(live, guest):'
   instead: 'if False:'
   tests:
     - sim/test_full_pools.py::test_a_paused_guest_that_a_migration_has_left_on_two_nodes_is_resumed_on_neither

@@ -8,7 +8,7 @@ import json
 import pytest
 
 from kvmha.features.apply import apply_plan
-from kvmha.store import blocks, decision_journal
+from kvmha.store import blocks, decision_reader
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import pcs
 from kvmha.tools.pacemaker.cib import own_properties
@@ -379,7 +379,7 @@ def list_overridden(world):
 
 
 def list_admissions(world):
-    entries = decision_journal.read_entries(world.nodes["n1"].host)
+    entries = decision_reader.read_entries(world.nodes["n1"].host)
     return [entry.overridden for entry in entries if entry.kind == "admission"]
 
 

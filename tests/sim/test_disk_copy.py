@@ -10,7 +10,7 @@ import signal
 import pytest
 
 from kvmha.features.migration.disk_copy import HOLD_S
-from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.cib import holds, move_constraint
 from tests.sim import invariants
 from tests.sim.guests import STOP
 from tests.sim.moments import held
@@ -77,7 +77,7 @@ def test_the_disk_is_there_and_the_own_one_has_another_name_before_the_guest_may
         assert there.content.records == own.content.records != {}
         assert not [file for file in copy.command.fds.values() if getattr(file, "entry", None) is own]
         assert "old1" not in invariants.find_places(world)
-        assert move_constraint.find_copy_source(invariants.find_partitions(world)[0].cib.root, "old1") == "n1"
+        assert holds.find_copy_source(invariants.find_partitions(world)[0].cib.root, "old1") == "n1"
     assert copy.done.rc == 0
     assert re.search(r"the same on both nodes \(SHA-256 [0-9a-f]{64}\)", copy.done.out)
     assert invariants.find_places(world)["old1"] == "n3"
@@ -197,7 +197,7 @@ def test_what_was_cut_short_is_left_to_a_command_that_may_revert_it():
     # The record of n1 is of an earlier move then: to revert that would offer the cluster old disks.
     edit_cib(world, lambda root: move_constraint.tie_to_disks(root, "old1", "n3", until=int(world.wall_clock()) + 3600))
     assert "kvmha migrate old1 on n3 reverts" in world.kvmha("n1", COPY, rc=2).err
-    assert move_constraint.find_copy_source(invariants.find_partitions(world)[0].cib.root, "old1") == "n3"
+    assert holds.find_copy_source(invariants.find_partitions(world)[0].cib.root, "old1") == "n3"
     # Without the hold nobody knows where it has run since.
     unmanage(world, "old1")
     edit_cib(world, lambda root: move_constraint.remove(root, "old1"))

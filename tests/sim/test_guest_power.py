@@ -7,6 +7,7 @@ import re
 from kvmha.features.guests import power
 from kvmha.tools.pacemaker.cib import (
     guest_definitions,
+    holds,
     kept_stopped,
     move_constraint,
     target_role,
@@ -46,7 +47,7 @@ def test_stop_and_start_leave_nothing_behind_and_succeed_with_nothing_to_do():
     assert (run_both(world, "guest start db1 --override")["node"], read_meta(world)) == ("n2", meta)
     version = find_root(world).get("epoch")
     assert world.kvmha("n1", "guest start db1", rc=0).out == "db1: unchanged, running on n2\n"
-    assert (find_root(world).get("epoch"), move_constraint.find_copy_source(find_root(world), "db1")) == (version, "n2")
+    assert (find_root(world).get("epoch"), holds.find_copy_source(find_root(world), "db1")) == (version, "n2")
 
 
 def test_start_ends_the_stop_of_a_killed_removal_and_a_stop_outlasts_a_restore():
@@ -108,7 +109,7 @@ def test_no_power_is_cut_while_the_cluster_still_watches_the_guest_and_no_ban_ou
 
     world.watchers.append(note_ban)
     assert "db1: the cluster has not stopped it" in world.kvmha("n1", "guest restart db1 --force", rc=1).err
-    assert (find_qemu(world, "db1"), len(bans), move_constraint.constrained_resources(find_root(world))) == (
+    assert (find_qemu(world, "db1"), len(bans), holds.list_moved(find_root(world))) == (
         qemu,
         4,
         (),

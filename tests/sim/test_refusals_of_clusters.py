@@ -7,6 +7,7 @@ import contextlib
 import pytest
 
 from kvmha.actions.command_frame import claims
+from kvmha.actions.guest_config.guest_resource import list_guests_on
 from kvmha.actions.guest_data import live_cluster
 from kvmha.actions.pools import drbd_resources, held_disks, replica_bans
 from kvmha.actions.pools.drbd_node import DrbdNode
@@ -109,7 +110,7 @@ def test_a_command_whose_claim_the_cluster_has_not_recorded_does_nothing(monkeyp
 def assert_not_balanced(world, source, message):
     def plan(host):
         context = balance.MigrationContext(host, is_dry_run=True)
-        (guest,) = context.guests_on("n2")
+        (guest,) = list_guests_on(context, "n2")
         balance.plan_live_migration(context, guest, source, "n3")
 
     assert_call_refused(world, plan, message)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.store import decision_journal
+from kvmha.store import decision_reader
 from kvmha.tools.pacemaker.cib import fence_delay
 from tests.sim import invariants
 from tests.sim.described import live, unchanged
@@ -24,6 +24,6 @@ def test_the_coordinator_lays_the_delay_over_the_configured_one_once_and_writes_
     assert [each.params for each in after] == [each.params for each in before]
     assert unchanged(world, timer, rc=0, node=first.name) == ""
     unchanged(world, "survivor --apply", rc=0, node=first.name)
-    (entry,) = (each for each in decision_journal.read_entries(first.host) if each.kind == "survivor")
+    (entry,) = (each for each in decision_reader.read_entries(first.host) if each.kind == "survivor")
     assert entry.subject == "survivor n2"
     assert "same answer" in world.kvmha(first.name, f"replay {entry.id}", rc=0).out

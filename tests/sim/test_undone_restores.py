@@ -9,7 +9,7 @@ import pytest
 
 from kvmha.policy.backups.disk_snapshots import UNDO_KEPT_S
 from kvmha.store import blocks
-from kvmha.tools.domain.moved_definition import read_genid
+from kvmha.tools.domain.genid import read_genid
 from tests.sim import clusters, faults, invariants
 from tests.sim.guest_stories import edit_cib
 from tests.sim.guests import DROP, END, REWIND, STOP

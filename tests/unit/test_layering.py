@@ -208,7 +208,7 @@ HOLD_DRBD = ("kvmha.resources.virtual_domain.disks.drbd_disks", "kvmha.resources
 def room(module: str) -> str:
     if module in STORE_CORE:
         return "store.core"
-    if module == "kvmha.store.decision_journal":
+    if module in ("kvmha.store.decision_journal", "kvmha.store.decision_reader"):
         # It asks nodes/ for this node's name.
         return "store.decision_journal"
     parts = module.split(".")[1:]
@@ -437,13 +437,13 @@ def test_there_is_no_circle_of_imports(checkout: Path) -> None:
 
 
 def test_the_type_checker_has_a_block_only_where_that_spares_an_import(checkout: Path) -> None:
-    """The agents, --help and Tab do without typing. Other modules keep only a circle or a slow import there."""
+    """Agents, has-work, --help and Tab do without typing. Others keep only a circle or a slow import there."""
     trees = modules(checkout / "kvmha")
     of_agents = {".".join(path.relative_to(checkout).with_suffix("").parts) for path in agents_package.find_modules()}
     known = set(trees)
     of_help = {name for name in trees if room(name) == "cli"}
     unread = [name for name in of_help if "add(subparsers" in ast.unparse(trees[name])]
-    unread.append("kvmha.cli.completion")
+    unread += ["kvmha.cli.completion", "kvmha.features.reconcile.triggers"]
     loaded = set(unread)
     while unread:
         name = unread.pop()

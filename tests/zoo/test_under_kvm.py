@@ -14,6 +14,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.actions.pools.folder_storage import FolderStorage
 from kvmha.cluster.description import stored_description
 from kvmha.features.migration import preflight
@@ -109,7 +110,7 @@ class Pair:
             node.sh(f"qemu-img compare boot.raw {disk}")
             with with_n2_online():
                 context = MigrationContext(node)
-            view = preflight.gather_preflight(context, context.guest(name), "n2")
+            view = preflight.gather_preflight(context, GuestResource(context, name), "n2")
             judged = judge_migration(view)
             assert (judged.verdict, view.there.silence) == (migration_devices.LIVE, ""), judged.reasons
             pacemaker.running[name] |= {"CRM_meta_migrate_source": "n1", "CRM_meta_migrate_target": "n2"}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.features.migration import preflight
 from kvmha.features.migration.context import MigrationContext
 from kvmha.policy.migration.migration_devices import COLD
@@ -56,7 +57,7 @@ def test_a_guest_with_its_hosts_processor_is_refused_with_the_feature(pair):
     try:
         with with_n2_online():
             context = MigrationContext(pair.node)
-        judged = judge_migration(preflight.gather_preflight(context, context.guest("kvm2"), "n2"))
+        judged = judge_migration(preflight.gather_preflight(context, GuestResource(context, "kvm2"), "n2"))
     finally:
         pair.node.stop("kvm2")
     assert judged.verdict == COLD

@@ -14,6 +14,7 @@ from kvmha.record import Record
 from kvmha.remedy import about
 from kvmha.tools.domain import boot_order, foreign_definition, moved_definition, new_machine, parse_identity
 from kvmha.tools.domain.disks import parse_disks
+from kvmha.tools.domain.genid import with_genid
 
 OF_OLD_STORAGE = (
     "lock_time",
@@ -114,7 +115,7 @@ def adapt_guest(
     xml = moved_definition.with_networks(moved_definition.with_own_disks(xml), networks)
     # It tells the guest that it was set back in time (Microsoft: Virtual Machine Generation ID).
     genid = uuids.uuid5(uuids.UUID(identity.uuid), f"genid {stored.backup.at:.0f}")
-    xml = moved_definition.with_genid(moved_definition.without_firmware_paths(xml), str(genid))
+    xml = with_genid(moved_definition.without_firmware_paths(xml), str(genid))
     if path := paths.parse_paths(xml).get(paths.NVRAM):
         # A file that is named after the guest may be that of another guest here.
         xml = moved_definition.with_nvram(xml, f"{paths.NVRAM_FOLDER}/{identity.uuid}_VARS.{path.rpartition('.')[2]}")

@@ -17,7 +17,7 @@ from kvmha.actions.command_frame import tasks
 from kvmha.host import CommandError, Host
 from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.cluster.claims import STOP, Claim, describe, is_rival, makes_way
+from kvmha.policy.cluster.claims import DRAIN, READ, STOP, Claim, describe, is_rival, makes_way
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.attributes import CLAIMS
@@ -217,3 +217,10 @@ def _query_published(host: Host) -> list[Claim] | None:
     except Unreadable as error:
         raise CommandError((f"{CLAIMS.place}:",), error.problem) from None
     return None if texts is None else [claim for each in stored for claim in each.claims]
+
+
+def is_guest_claimed(access: NodeAccess, name: str) -> bool:
+    """Tell whether a command that lives may move or change a guest. Raises CommandError."""
+    # Each node ends the claims of its own dead commands.
+    publish(access)
+    return any(claim.kind == DRAIN or (claim.kind != READ and name in claim.guests) for claim in query(access))

@@ -14,7 +14,7 @@ from kvmha.actions.guest_data.live_cluster import find_params, read_definition
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
 from kvmha.store.blocks import GENIDS
-from kvmha.tools.domain import moved_definition
+from kvmha.tools.domain.genid import read_genid, with_genid
 from kvmha.tools.pacemaker.cib import Element, guest_definitions, own_properties
 
 
@@ -22,7 +22,7 @@ def renew(host: Host, guest: str, options: ChangeOptions) -> None:
     """Give a guest that has a fixed generation id a new one, for its next start. Raises CommandError, UserError."""
     document = LiveCluster(host).document
     params = find_params(document, guest)
-    old = moved_definition.read_genid(read_definition(host, document, guest))
+    old = read_genid(read_definition(host, document, guest))
     if not old:
         return
     genid = str(uuid.UUID(bytes=secrets.token_bytes(16), version=4))
@@ -33,7 +33,7 @@ def renew(host: Host, guest: str, options: ChangeOptions) -> None:
     def edit(root: Element) -> None:
         stored = read_definitions(root)
         kept = stored[params["domain"]]
-        xml = moved_definition.with_genid(kept.xml, genid)
+        xml = with_genid(kept.xml, genid)
         stored[params["domain"]] = make_revision(xml, kept.passwords, kept, options.author)
         guest_definitions.write(root, stored)
 

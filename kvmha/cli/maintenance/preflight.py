@@ -6,6 +6,7 @@ import argparse
 import json
 import sys
 
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.errors import UserError
 from kvmha.features.migration import movability
 from kvmha.features.migration.context import MigrationContext
@@ -37,7 +38,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
         return _judge_definition(args, host)
     context = MigrationContext(host)
     context.measures_path = args.measure_path
-    guest = context.guest(args.guest)
+    guest = GuestResource(context, args.guest)
     results = movability.judge_targets(context, guest, target_of(args), measures=not args.no_probe)
     if args.json:
         judged_targets = [{**plain(preflight), "forecast": plain(prediction)} for preflight, prediction in results]

@@ -10,13 +10,13 @@ from kvmha.errors import UserError
 from kvmha.host import Host, dates
 from kvmha.policy.journal.decisions import Decision
 from kvmha.record import plain
-from kvmha.store import decision_journal
+from kvmha.store import decision_reader
 
 
 def show(args: argparse.Namespace, host: Host) -> int:
     """Print one decision, or the list."""
     if args.id:
-        entry = decision_journal.read_entry(host, args.id)
+        entry = decision_reader.read_entry(host, args.id)
         if args.json:
             print(json.dumps(plain(entry), indent=2))
         else:
@@ -25,7 +25,7 @@ def show(args: argparse.Namespace, host: Host) -> int:
     if args.limit < 1:
         raise UserError(f"--limit: invalid number: {args.limit} (expected 1 or more)")
     chosen: list[Decision] = []
-    for entry in decision_journal.read_entries(host):
+    for entry in decision_reader.read_entries(host):
         if len(chosen) >= args.limit:
             break
         if not args.guest or args.guest in entry.guests:

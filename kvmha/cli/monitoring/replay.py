@@ -10,14 +10,14 @@ from kvmha.host import Host
 from kvmha.policy.journal import decisions
 from kvmha.record import plain
 from kvmha.remedy import about
-from kvmha.store import decision_journal
+from kvmha.store import decision_reader
 
 DIFFERENT = 1
 
 
 def show(args: argparse.Namespace, host: Host) -> int:
     """Print whether the answer is the same, and where it differs."""
-    entry = decision_journal.read_entry(host, args.id)
+    entry = decision_reader.read_entry(host, args.id)
     try:
         comparison = decisions.repeat_decision(entry)
     except decisions.UnreadableDecision as error:

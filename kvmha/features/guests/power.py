@@ -253,7 +253,7 @@ class GuestPower:
         """Abort a live migration, unless that would restart the guest; tell whether nothing moves it any more."""
         if not self._is_migrating():
             # A command that has moved it still clears the failure.
-            is_constrained = self._name in move_constraint.constrained_resources(self._live.root)
+            is_constrained = self._name in holds.list_moved(self._live.root)
             return not self._is_being_moved(self._live.root) and not (is_constrained and self._is_claimed())
         migration = self._live.records.operation(self._resource, "migrate_to")
         if migration is not None and migration.on_fail == "block":
@@ -272,7 +272,7 @@ class GuestPower:
             # A restart that was killed has stopped it.
             return self.start().replace(result="restarted")
         self._refuse_unmanaged()
-        if source := move_constraint.find_copy_source(self._live.root, name):
+        if source := holds.find_copy_source(self._live.root, name):
             # A restart's constraints would replace that which keeps it from the half of a copy on another node.
             remedy = advise(f"kvmha migrate {name}", "reverts it", node=source, place=f"on {source}")
             raise UserError(about(name, "a migration with its disks was interrupted"), remedy)
@@ -342,7 +342,7 @@ class GuestPower:
 
     def _is_move_dead(self, root: Element) -> bool:
         """Tell whether the command that has ordered a move is gone, and the cluster does no more for that."""
-        if move_constraint.find_copy_source(root, self._name) or self._is_claimed():
+        if holds.find_copy_source(root, self._name) or self._is_claimed():
             return False
         return self._blocked is not None or (bool(self._nodes) and self._live.is_quiet())
 

@@ -34,6 +34,7 @@ from kvmha.tools.pacemaker.cib import (
     Document,
     Element,
     editor,
+    holds,
     move_constraint,
     node_status,
     own_properties,
@@ -187,7 +188,7 @@ def _refuse_busy(root: Element, old: str, new: str) -> None:
         raise UserError(about(old, "is not stopped on purpose"), "run " + advise(f"kvmha guest stop {old}") + " first")
     if is_backed_up:
         raise UserError(about(old, "is being backed up"), "wait for the end of that")
-    if move_constraint.find_copy_source(root, old):
+    if holds.find_copy_source(root, old):
         raise UserError(about(old, "has a constraint of kvmha migrate"), "start it, and migrate it again")
 
 

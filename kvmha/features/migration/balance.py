@@ -12,10 +12,11 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.guest_config.guest_resource import GuestResource, list_guests_on
 from kvmha.cluster.state import update_record
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.migrate import (
     MigrationResult,
     PlannedMigration,
@@ -111,7 +112,7 @@ class Balance:
     def _move(self, move: Move) -> bool:
         try:
             context = self._query_free_cluster()
-            guest = context.guest(move.guest)
+            guest = GuestResource(context, move.guest)
             plan, seconds = plan_live_migration(context, guest, move.source, move.target)
         except UserError as error:
             self._stay(move, without_subject(move.guest, error))
@@ -136,7 +137,7 @@ class Balance:
         """Return the load of the nodes in use, without those for which libvirt does not count all of it."""
         in_standby = {node.name for node in context.status.nodes if node.is_standby}
         nodes = [node for node in context.list_online() if node not in in_standby]
-        by_node = {node: context.guests_on(node) for node in nodes}
+        by_node = {node: list_guests_on(context, node) for node in nodes}
         guests = [guest for node in nodes for guest in by_node[node]]
         before = {guest.name: _read_counters(guest) for guest in guests}
         self.host.sleep(seconds if guests else 0.0)
@@ -191,7 +192,7 @@ def _refuse(errors: Sequence[str]) -> None:
         raise UserError(f"not balanced: {'; '.join(errors)}")
 
 
-def cluster_errors(context: MigrationContext) -> list[str]:
+def cluster_errors(context: LiveCluster) -> list[str]:
     """Return what, in the configuration and the status of a cluster, forbids all moves. Raises UserError."""
     nodes = context.status.nodes
     update = update_record.read(context.records)
@@ -218,7 +219,7 @@ def read_situation(context: MigrationContext) -> Situation:
             arrived_at=arrivals.get((guest.name, node), 0),
         )
         for node in context.list_online()
-        for guest in context.guests_on(node)
+        for guest in list_guests_on(context, node)
     )
     return Situation(guests=guests, past=past, now=context.host.wall_clock())
 
@@ -237,7 +238,7 @@ def plan_live_migration(
     if guest.nodes != (source,):
         raise UserError(f"no longer runs on {source}")
     plan = plan_migration(context, guest, target)
-    others = {other.name for node in context.nodes for other in context.guests_on(node)}
+    others = {other.name for node in context.nodes for other in list_guests_on(context, node)}
     errors = [*plan.refusals, *(reason.said for reason in plan.preflight.reasons if reason.code == BACKUP)]
     errors += [f"the cluster would also {act}" for act in plan.view.placing.also if act.split()[-1] in others]
     if plan.is_cold:

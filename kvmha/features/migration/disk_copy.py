@@ -12,9 +12,10 @@ import os
 from collections.abc import Callable
 
 from kvmha.actions.command_frame import guest_watch
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.migration.context import MigrationContext
 from kvmha.host import CommandError, dates
 from kvmha.host.interruption import Interruptible
 from kvmha.policy.migration.disk_copy_plan import DiskCopyPlan, DiskFile
@@ -25,7 +26,7 @@ from kvmha.resources.virtual_domain.migration.disk_copy_state import DiskCopySta
 from kvmha.tools.libvirt import CopyCancelled, CopyResult, LibvirtError
 from kvmha.tools.linux import stat
 from kvmha.tools.pacemaker import cib, crm_resource, node_clocks
-from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.cib import holds, move_constraint
 
 HOLD_S = 300.0
 """Seconds after which the guest starts again on its source if the command has died."""
@@ -141,7 +142,7 @@ class DiskCopy:
         """Raise the error unless the guest is still held. After this change, a late request no longer fits."""
 
         def extend(root: cib.Element) -> None:
-            if move_constraint.find_copy_source(root, self.guest.name) != self.source:
+            if holds.find_copy_source(root, self.guest.name) != self.source:
                 raise error
             move_constraint.tie_to_disks(
                 root, self.guest.name, self.source, until=int(self._held_until + HOLD_INTERVAL_S)
@@ -322,8 +323,8 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
     """
     state = disk_copy_state.read(context.host, name)
     root = LiveCluster(context.host).root
-    holding_node = move_constraint.find_copy_source(root, name)
-    nodes = context.guest(name).nodes
+    holding_node = holds.find_copy_source(root, name)
+    nodes = GuestResource(context, name).nodes
     if holding_node and not nodes and holding_node != context.here:
         # What is written down here is of an earlier move, after which the guest has run elsewhere.
         raise UserError(
@@ -359,7 +360,7 @@ def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool,
         message = f"{name}: an earlier migration with its disks was interrupted"
         raise UserError(f"{message} (a run without --dry-run reverts that first)")
     report(f"{name}: an earlier migration with its disks was interrupted, reverting it")
-    message = DiskCopy.for_recovery(context, context.guest(name), state, report=report).revert()
+    message = DiskCopy.for_recovery(context, GuestResource(context, name), state, report=report).revert()
     report(message.lstrip("; "))
     context.refresh_status()
     return True

@@ -7,12 +7,13 @@ import os
 from collections.abc import Callable, Collection, Iterator
 
 from kvmha import DRBD_MAJOR
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.actions.pools import replica_doubts
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.state.missing_needs import SshView, find_missing, list_needs
 from kvmha.cluster.state.resources import replica_scores
 from kvmha.errors import UserError
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.migration.context import MigrationContext
 from kvmha.host import CommandError, CommandTimeout, Host
 from kvmha.policy.cluster.cluster_snapshot import ReplicaScore
 from kvmha.policy.disks import disk_places

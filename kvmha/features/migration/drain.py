@@ -10,6 +10,7 @@ from kvmha import running_command
 from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.command_frame.progress import say_nothing
+from kvmha.actions.guest_config.guest_resource import GuestResource, list_guests_on
 from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, NotShutDownError, advise_power_cut
 from kvmha.actions.pools import waiting_writes
 from kvmha.cluster.description import primary_role
@@ -19,7 +20,7 @@ from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.node_domains import NodeDomains
 from kvmha.errors import UserError, advise_again
 from kvmha.features.migration import disks, placement_check
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.pacemaker_move import PacemakerMove
 from kvmha.features.migration.prediction import measure_dirty_rates, predict_for_guest
 from kvmha.features.migration.preflight import gather_preflight
@@ -106,7 +107,7 @@ def _list_users(context: MigrationContext, node: str) -> list[str]:
     running = {each.name for each in context.status.resources if each.nodes}
     stopped = (each for each in context.records.primitives() if each.id not in running)
     users = {each.id for each in stopped if primary_role.list_named(context.records.effective(each))}
-    return sorted(users | {guest.name for guest in context.guests_on(node)})
+    return sorted(users | {guest.name for guest in list_guests_on(context, node)})
 
 
 def _list_new_guests(context: MigrationContext, node: str) -> list[str]:
@@ -147,7 +148,7 @@ def plan_drain(
     free_mib: dict[str, float] = {}
     free_pages_mib: dict[str, dict[int, float]] = {}
     drain_guests = []
-    guests = context.guests_on(node)
+    guests = list_guests_on(context, node)
     dirty_rates = measure_dirty_rates(guests) if measures else {}
     for number, guest in enumerate(guests, 1):
         if on_guest is not None:
@@ -327,7 +328,8 @@ class Drain:
         self.at_once = plan.at_once
         self.reporter = reporter
         self.waiting = [
-            PacemakerMove(context, context.guest(item.guest), item.target, is_cold=item.is_cold) for item in plan.items
+            PacemakerMove(context, GuestResource(context, item.guest), item.target, is_cold=item.is_cold)
+            for item in plan.items
         ]
         self.moves = tuple(self.waiting)
         self._running: list[PacemakerMove] = []
@@ -449,7 +451,7 @@ def _wait_for_leaving_guests(context: MigrationContext, say: Callable[[str], Non
     Pacemaker restarts a guest if another node than its target becomes the best one during its migration.
     """
     nodes = [node.name for node in context.status.nodes if node.is_standby and node.is_online]
-    leaving = ", ".join(guest.name for node in nodes for guest in context.guests_on(node))
+    leaving = ", ".join(guest.name for node in nodes for guest in list_guests_on(context, node))
     if not leaving:
         return
     say(f"waiting until the cluster has moved {leaving}")

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.actions.guest_config.guest_resource import GuestResource
+from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.pacemaker_move import PacemakerMove
 from kvmha.host import CommandError
 from kvmha.policy.cluster.secret_names import hide_addresses

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Protocol
 
 from kvmha.actions.command_frame.frame import Operation, operate
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.actions.replication.storage_report import StorageCheck
 from kvmha.errors import UserError
 from kvmha.features.migration import disk_report
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.disk_copy import DiskCopyError, recover_disk_copy
 from kvmha.features.migration.migrate import (
     MigrationResult,
@@ -77,7 +78,7 @@ def move_guest(host: Host, request: MoveRequest, operator: Operator) -> int:
     ) as operation:
         context = _recover(host, request, operation, operator.reporter)
         context.measures_path = request.measures_path
-        guest = context.guest(request.guest)
+        guest = GuestResource(context, request.guest)
         plan = _plan(context, guest, request)
         operator.show_plan(plan, predict_planned(context, guest, plan, measures=request.measures_guest))
         if not operation.proceed(by_transaction=True):

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.actions.guest_data.guest_shutdown import GuestShutdown, NotShutDownError, advise_power_cut
 from kvmha.actions.pools import waiting_writes
 from kvmha.errors import UserError
 from kvmha.features.migration import disks, guest_check, placement_check
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.disk_copy import DiskCopy
 from kvmha.features.migration.guest_check import CheckResult
 from kvmha.features.migration.pacemaker_move import MOVED, PacemakerMove

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.errors import UserError
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.prediction import measure_dirty_rates, predict_for_guest
 from kvmha.features.migration.preflight import gather_preflight, record_preflight
 from kvmha.host import Host

@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Literal
 
 from kvmha.actions.guest_config.blocked_guest import BlockedGuest, find_source
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError
@@ -19,10 +20,10 @@ from kvmha.resources.virtual_domain import started_domains
 from kvmha.resources.virtual_domain.migration import migration_history
 from kvmha.tools.libvirt import Libvirt, LibvirtError, Progress
 from kvmha.tools.pacemaker import cib, node_clocks, probes
-from kvmha.tools.pacemaker.cib import Element, disk_records, move_constraint, node_status, stale_history
+from kvmha.tools.pacemaker.cib import Element, disk_records, holds, move_constraint, node_status, stale_history
 
 if TYPE_CHECKING:
-    from kvmha.features.migration.context import GuestResource, MigrationContext
+    from kvmha.features.migration.context import MigrationContext
     from kvmha.policy.guests.guest import StateReason
 
 
@@ -149,7 +150,7 @@ class PacemakerMove:
 
     def start(self) -> None:
         """Add the move constraint to the cluster's configuration. Raises CommandError."""
-        constrained = move_constraint.constrained_resources(LiveCluster(self.host).root)
+        constrained = holds.list_moved(LiveCluster(self.host).root)
         if self.guest.name in constrained and not self.has_copied_disks and not self.guest.blocked_on:
             # A run that was killed has left it, perhaps with a failure that the cluster is kept from acting on.
             self._clear_failure()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.features.migration.context import GuestResource
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy import migration_prediction

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.cluster.facts import facts_from_files
 from kvmha.cluster.state import cluster
 from kvmha.errors import UserError
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.pacemaker_move import add_move_constraint
 from kvmha.host import CommandError
 from kvmha.policy import placement

@@ -6,7 +6,7 @@ import functools
 from collections.abc import Sequence
 from typing import Any
 
-from kvmha.features.migration.context import GuestResource
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.host import CommandError
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy import migration_prediction

@@ -6,12 +6,13 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TypeVar
 
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.state import node_bridges, node_report
 from kvmha.cluster.state.missing_needs import ObjectsView, find_missing
 from kvmha.errors import UserError
 from kvmha.features.migration import disks, path_check, placement_check
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.migration.context import MigrationContext
 from kvmha.host import CommandError, Host
 from kvmha.policy.cluster import manual_bans
 from kvmha.policy.guests.guest_uses import ON_NODE, REMEDIES, SAME_ON_NODE

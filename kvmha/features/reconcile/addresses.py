@@ -13,7 +13,7 @@ from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.guest_config.change import read_definitions
 from kvmha.cluster.state.live import LiveCluster
-from kvmha.features.migration.context import MigrationContext
+from kvmha.features.reconcile import triggers as on
 from kvmha.host import Host
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.cluster.claims import CONTROL
@@ -22,17 +22,18 @@ from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.cib import Element, definition_changes
 
 
-def record_addresses(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(on.configuration, on.domains)
+def record_addresses(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Do that for the guests that run here; tell whether nothing had to wait. Raises CommandError, UserError."""
-    host = context.host
+    host = live.host
     device_addresses.remove_stand_in(host)
-    own = [each.id for each in context.document.records.primitives() if each.params.get("definition")]
-    own = [name for name in own if (seen := context.status.resource(name)) and seen.nodes == (context.here,)]
-    own = [name for name in own if consent.may_act(context.document, context.status, name)]
-    due = _find_due(host, context.document.root, own)
+    own = [each.id for each in live.records.primitives() if each.params.get("definition")]
+    own = [name for name in own if (seen := live.status.resource(name)) and seen.nodes == (live.here,)]
+    own = [name for name in own if consent.may_act(live.document, live.status, name)]
+    due = _find_due(host, live.root, own)
     if not due:
         return True
-    claimed = {guest for claim in claims.query(context.access) for guest in claim.guests}
+    claimed = {guest for claim in claims.query(live.access) for guest in claim.guests}
     names = [name for name in due if name not in claimed]
     if not names:
         return False
@@ -53,10 +54,10 @@ def record_addresses(context: MigrationContext, say: Callable[[str], None]) -> b
 
 def _find_due(host: Host, root: Element, names: Iterable[str]) -> dict[str, tuple[str, str]]:
     """Return by guest the definitions that would gain addresses, each with what the guest runs with."""
-    live = cib.read_records(root)
+    records = cib.read_records(root)
     stored = read_definitions(root)
     due = {}
-    for resource in filter(None, map(live.resource, names)):
+    for resource in filter(None, map(records.resource, names)):
         kept = stored.get(resource.params.get("domain", ""))
         if kept is not None and not addresses.is_complete(kept.xml):
             running = device_addresses.read_running(host, parse_identity(kept.xml.encode()))

@@ -5,7 +5,9 @@ The monitor notes the first answer only on its own node: a write of its own coul
 
 from __future__ import annotations
 
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.actions.guest_config.guest_resource import GuestResource, list_guests_on
+from kvmha.cluster.state.live import LiveCluster
+from kvmha.features.reconcile import triggers as on
 from kvmha.ocf import state_file
 from kvmha.policy.guests import service_check
 from kvmha.store.blocks import ANSWERED
@@ -14,24 +16,25 @@ from kvmha.tools.pacemaker.cib import Element, own_properties
 from kvmha.tools.qemu import qemu_process
 
 
-def record_answers(context: MigrationContext) -> bool:
+@on.change_of(on.configuration, on.agent_notes)
+def record_answers(live: LiveCluster) -> bool:
     """Record those of this node's guests; tell whether nothing is left to do. Raises CommandError, UserError."""
-    recorded = own_properties.read(context.records, ANSWERED)
-    guests = context.guests_on(context.here)
+    recorded = own_properties.read(live.records, ANSWERED)
+    guests = list_guests_on(live, live.here)
     answered = {
         ANSWERED.name_of(guest.name): digest
         for guest in guests
-        if (digest := _read_answered(guest)) and consent.may_act(context.document, context.status, guest.name)
+        if (digest := _read_answered(guest)) and consent.may_act(live.document, live.status, guest.name)
     }
     if answered.items() <= recorded.items():
         return True
 
     def edit(root: Element) -> None:
         # A guest may have been removed since; the change of the configuration starts the next run.
-        if root.get("epoch") == context.document.root.get("epoch"):
+        if root.get("epoch") == live.root.get("epoch"):
             own_properties.write(root, ANSWERED, {**recorded, **answered})
 
-    return context.edit_when_quiet(edit)
+    return live.edit_when_quiet(edit)
 
 
 def _read_answered(guest: GuestResource) -> str:

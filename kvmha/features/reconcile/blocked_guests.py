@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.actions.guest_config.guest_resource import GuestResource, list_guests_on
+from kvmha.cluster.state.live import LiveCluster
+from kvmha.features.reconcile import triggers as on
 from kvmha.features.reconcile.turns import repair_each
 from kvmha.ocf import state_file
 from kvmha.policy.guests import guest_state
@@ -19,20 +21,21 @@ from kvmha.tools.qemu import qemu_process
 STORAGE_LIMIT_S = 6.0
 
 
-def resume_blocked_guests(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(on.domains)
+def resume_blocked_guests(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Resume those of this node that may have room; tell whether none is paused so. Raises UserError."""
-    pids = {guest: pid for guest in context.guests_on(context.here) if (pid := _find_paused_process(guest))}
+    pids = {guest: pid for guest in list_guests_on(live, live.here) if (pid := _find_paused_process(guest))}
 
     def resume(guest: GuestResource) -> None:
         pid = pids[guest]
-        status = context.status.resource(guest.name)
-        has_stayed = state_file.read(context.host, guest_state.STAYED_FILE, guest.name).get("pid") == str(pid)
-        if has_stayed and status is not None and status.is_blocked and _may_go_on(guest, context.here):
+        status = live.status.resource(guest.name)
+        has_stayed = state_file.read(live.host, guest_state.STAYED_FILE, guest.name).get("pid") == str(pid)
+        if has_stayed and status is not None and status.is_blocked and _may_go_on(guest, live.here):
             # QEMU repeats the request, and pauses again if that fails.
-            guest.libvirt(context.here).resume_after_io_error(guest.identity)
+            guest.libvirt(live.here).resume_after_io_error(guest.identity)
             say(f"{guest.name}: resumed after an I/O error")
 
-    repair_each((guest for guest in pids if consent.may_act(context.document, context.status, guest.name)), resume)
+    repair_each((guest for guest in pids if consent.may_act(live.document, live.status, guest.name)), resume)
     # One that has its monitor now may be blocked at any time, which starts no run.
     return not pids
 

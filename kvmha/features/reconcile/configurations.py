@@ -10,7 +10,7 @@ from kvmha.actions.guest_config import lost_configurations, old_configurations
 from kvmha.alert import configuration_version
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.features.migration.context import MigrationContext
+from kvmha.features.reconcile import triggers as on
 from kvmha.host import Host
 from kvmha.nodes.members import query_members
 from kvmha.storage import left_disks
@@ -26,85 +26,86 @@ from kvmha.tools.qemu import qemu_process
 TIMEOUT_S = 20.0
 
 
-def follow_configuration(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(*on.CLUSTER, on.members)
+def follow_configuration(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Let the configuration of a lone node win, and keep one that has lost; tell whether no node is joining."""
-    host = context.host
-    is_alone = configuration_version.is_alone(context.status)
-    if is_alone and configuration_version.may_win(context.status):
+    host = live.host
+    is_alone = configuration_version.is_alone(live.status)
+    if is_alone and configuration_version.may_win(live.status):
         # No fencing has done so if the other node has left in order, or the replicas were not up yet.
         configuration_version.raise_once(host)
-    live = LiveCluster(host).document if is_alone else context.document
-    away = {node.name for node in context.status.nodes if node.kind != "remote" and not node.is_online}
+    document = LiveCluster(host).document if is_alone else live.document
+    away = {node.name for node in live.status.nodes if node.kind != "remote" and not node.is_online}
     if away and away.intersection(query_members(host, timeout=TIMEOUT_S)):
         return False
     try:
         if not is_alone and not JOINED.exists(host):
-            _keep_if_lost(context, live, say)
+            _keep_if_lost(live, document, say)
             JOINED.write_text(host)
         if is_alone:
             JOINED.remove(host)
         else:
             configuration_version.forget_raise(host)
         if away:
-            _follow_own(host, live)
+            _follow_own(host, document)
         else:
-            _follow_shared(host, live)
+            _follow_shared(host, document)
     except OSError:
         # The status reports a file system that cannot be written.
         return not OWN_CIB.exists(host)
     return True
 
 
-def _follow_own(host: Host, live: Document) -> None:
+def _follow_own(host: Host, document: Document) -> None:
     last = _read(host, OWN_CIB.path) or _read(host, SHARED_CIB.path)
     if last is None:
-        _write(host, SHARED_CIB.path, live)
+        _write(host, SHARED_CIB.path, document)
     else:
-        for mark in _mark_left_disks(host, last, live):
+        for mark in _mark_left_disks(host, last, document):
             left_disks.write_beside(host, mark)
-    _write(host, OWN_CIB.path, live)
+    _write(host, OWN_CIB.path, document)
 
 
-def _follow_shared(host: Host, live: Document) -> None:
+def _follow_shared(host: Host, document: Document) -> None:
     if OWN_CIB.exists(host):
         marks = left_disks.keep(host)
-        definitions = lost_configurations.read_definitions(live).values() if marks else ()
+        definitions = lost_configurations.read_definitions(document).values() if marks else ()
         needed = {mark for stored in definitions for mark in left_disks.select_newer(marks, stored)}
         for mark in marks:
             if mark not in needed:
                 left_disks.remove_beside(host, mark)
         OWN_CIB.remove(host)
-    _write(host, SHARED_CIB.path, live)
+    _write(host, SHARED_CIB.path, document)
 
 
-def _mark_left_disks(host: Host, last: Document, live: Document) -> list[left_disks.LeftDisk]:
+def _mark_left_disks(host: Host, last: Document, document: Document) -> list[left_disks.LeftDisk]:
     """Mark the disks that were replaced between two configurations, by whatever command, and return the marks."""
     definitions = lost_configurations.read_definitions(last).values()
     before = {parse_identity(each.xml.encode()).uuid: each for each in definitions}
     marks = []
-    for stored in lost_configurations.read_definitions(live).values():
+    for stored in lost_configurations.read_definitions(document).values():
         marks += left_disks.compare(before.get(parse_identity(stored.xml.encode()).uuid, stored), stored)
     if marks:
         left_disks.keep(host, marks)
     return marks
 
 
-def _keep_if_lost(context: MigrationContext, live: Document, say: Callable[[str], None]) -> None:
-    host = context.host
+def _keep_if_lost(live: LiveCluster, document: Document, say: Callable[[str], None]) -> None:
+    host = live.host
     shared = _read(host, SHARED_CIB.path)
     seen = _read(host, OWN_CIB.path)
-    if shared is None or seen is None or _read_version(live)[0] <= _read_version(seen)[0]:
+    if shared is None or seen is None or _read_version(document)[0] <= _read_version(seen)[0]:
         return
     own = _find_last_own(host, seen)
     _mark_left_disks(host, seen, own)
-    if missing := lost_configurations.find_missing(shared, own, live):
+    if missing := lost_configurations.find_missing(shared, own, document):
         folder = lost_configurations.keep(host, own, missing)
-        lost_configurations.set_resources_aside(host, own, live, folder)
+        lost_configurations.set_resources_aside(host, own, document, folder)
         summary = lost_configurations.summarize(missing)
-        sentence = f"{context.here}: its configuration was replaced when it joined, and is kept in {folder}"
+        sentence = f"{live.here}: its configuration was replaced when it joined, and is kept in {folder}"
         say(sentence)
-        alert.tell(host, "configuration-lost", context.here, f"{sentence}; missing now: {summary}")
-    _write(host, OWN_CIB.path, live)
+        alert.tell(host, "configuration-lost", live.here, f"{sentence}; missing now: {summary}")
+    _write(host, OWN_CIB.path, document)
 
 
 def _find_last_own(host: Host, seen: Document) -> Document:
@@ -127,35 +128,37 @@ def _read(host: Host, path: str) -> Document | None:
     return None
 
 
-def _write(host: Host, path: str, live: Document) -> None:
+def _write(host: Host, path: str, document: Document) -> None:
     kept = _read(host, path)
-    if kept is None or _read_version(kept) != _read_version(live):
-        root = live.copy_tree()
+    if kept is None or _read_version(kept) != _read_version(document):
+        root = document.copy_tree()
         for status in root.iterfind("status"):
             status.clear()
         host.write(path, cib.format_tree(root), mode=0o600)
 
 
-def publish_lost(context: MigrationContext) -> bool:
+@on.change_of(on.status, on.lost_configurations)
+def publish_lost(live: LiveCluster) -> bool:
     """Tell all nodes what is missing of this node's configuration; tell whether that is done."""
-    text = lost_configurations.make_attribute(context.host)
-    node = context.status.node(context.here)
+    text = lost_configurations.make_attribute(live.host)
+    node = live.status.node(live.here)
     if node is None or LOST_CONFIGURATION.find(node.attributes) == text:
         return True
-    if not LiveCluster(context.host).is_quiet():
+    if not LiveCluster(live.host).is_quiet():
         return False
-    node_attributes.write(context.host, LOST_CONFIGURATION, text, timeout=TIMEOUT_S)
+    node_attributes.write(live.host, LOST_CONFIGURATION, text, timeout=TIMEOUT_S)
     return True
 
 
-def share_left_disks(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(*on.CLUSTER, on.domains)
+def share_left_disks(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Take the other nodes' marks, and override those of disks that are in use here; tell whether that is done.
 
     Somebody has accepted a loss then, before the node with the mark was back. The guest has gone on from there.
     """
-    host = context.host
+    host = live.host
     marks = left_disks.keep(host)
-    definitions = lost_configurations.read_definitions(context.document) if marks else {}
+    definitions = lost_configurations.read_definitions(live.document) if marks else {}
     for name, stored in definitions.items():
         newer = left_disks.select_newer(marks, stored)
         running = qemu_process.read_status_xml(host, parse_identity(stored.xml.encode())) if newer else ""

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.errors import UserError
 from kvmha.features.migration import balance
 from kvmha.features.migration.context import MigrationContext
@@ -31,7 +32,7 @@ def migrate(host: Host, name: str, targets: list[str], reason: str, gain: str, s
     with operate(host, "cluster watch", name, kind=MIGRATE, details=reason, is_background=True) as operation:
         context = MigrationContext(host)
         refusals = []
-        guest = context.guest(name)
+        guest = GuestResource(context, name)
         for target in targets:
             try:
                 plan, _seconds = balance.plan_live_migration(context, guest, context.here, target)

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.secret_files import CLUSTER_KEY
-from kvmha.features.migration.context import MigrationContext
+from kvmha.features.reconcile import triggers as on
 from kvmha.host import Host
 from kvmha.resources.drbd import dual_primary
 from kvmha.store.attributes import DRBD_SECRET
@@ -24,31 +25,32 @@ ON = "on"
 TIMEOUT_S = 5.0
 
 
-def require_secret(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(on.drbd_secret, on.drbd_peers)
+def require_secret(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Take this node's next step; tell whether no replica waits for its turn. Raises CommandError, OSError."""
-    host = context.host
+    host = live.host
     if not host.exists(shared_secret.PATH) or not host.exists(CLUSTER_KEY):
         return True
-    nodes = [node.name for node in context.status.nodes if node.kind != "remote"]
+    nodes = [node.name for node in live.status.nodes if node.kind != "remote"]
     secret = shared_secret.derive(host.read_bytes(CLUSTER_KEY))
     ready, on = (f"{state}:{shared_secret.fingerprint(secret)}" for state in (READY, ON))
     # As they were before this node's word: so all nodes begin in the same turn of their timers.
     states = node_attributes.of_all_nodes(host, DRBD_SECRET)
 
     def publish(state: str) -> None:
-        if states.get(context.here, "") != state:
+        if states.get(live.here, "") != state:
             node_attributes.write(host, DRBD_SECRET, state)
 
     is_installed = shared_secret.read(host) == secret
     if not is_installed:
         is_able = shared_secret.can_install(host, nodes)
         publish(ready if is_able else "")
-        is_asked = any(states.get(node) == on for node in nodes if node != context.here)
+        is_asked = any(states.get(node) == on for node in nodes if node != live.here)
         if not is_able or not (is_asked or all(states.get(node) == ready for node in nodes)):
             return True
         shared_secret.install(host, secret)
         say(f"DRBD authenticates its peers from now on ({shared_secret.PATH})")
-    if not _load_secret(host, secret, is_first_time=not is_installed or states.get(context.here) != on):
+    if not _load_secret(host, secret, is_first_time=not is_installed or states.get(live.here) != on):
         return False
     publish(on)
     return True

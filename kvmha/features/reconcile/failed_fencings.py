@@ -8,7 +8,7 @@ from __future__ import annotations
 import contextlib
 
 from kvmha.cluster.state import fence_trials
-from kvmha.features.migration.context import MigrationContext
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.reconcile import causes
 from kvmha.features.reconcile.retries import Retries
 from kvmha.store.attributes import FENCING_RETRY
@@ -17,15 +17,15 @@ from kvmha.tools.pacemaker import node_attributes
 TIMEOUT_S = 20.0
 
 
-def retry_fencings(context: MigrationContext, retries: Retries) -> None:
+def retry_fencings(live: LiveCluster, retries: Retries) -> None:
     """Do that on the coordinator. Raises CommandError, UserError, OSError."""
-    status = context.status
-    if not status.is_quorate or not any(node.is_dc and node.name == context.here for node in status.nodes):
+    status = live.status
+    if not status.is_quorate or not any(node.is_dc and node.name == live.here for node in status.nodes):
         return
     failed = status.last_fencings("failed").keys() - {each.target for each in status.fencings if not each.completed}
     for target in (node.name for node in status.nodes if node.is_unclean and node.name in failed):
         subject = f"fencing of {target}"
-        cause = causes.why_no_fencing(context, fence_trials.gather_facts(context.host), target)
+        cause = causes.why_no_fencing(live, fence_trials.gather_facts(live.host), target)
         is_due = not cause
         # A full /run holds up no fencing.
         with contextlib.suppress(OSError):
@@ -33,4 +33,4 @@ def retry_fencings(context: MigrationContext, retries: Retries) -> None:
             if is_due:
                 retries.note_attempt(subject)
         if is_due:
-            node_attributes.write(context.host, FENCING_RETRY, f"{context.host.wall_clock():.0f}", timeout=TIMEOUT_S)
+            node_attributes.write(live.host, FENCING_RETRY, f"{live.host.wall_clock():.0f}", timeout=TIMEOUT_S)

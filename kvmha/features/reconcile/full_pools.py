@@ -13,11 +13,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from kvmha import alert
+from kvmha.actions.guest_config.guest_resource import GuestResource, list_guests_on
 from kvmha.actions.guest_data.pool_room import PoolRoom
 from kvmha.actions.pools import absent_nodes, measurement
 from kvmha.actions.pools.live_pools import open_pools
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.reconcile import triggers as on
 from kvmha.features.reconcile.blocked_guests import has_copy_on
 from kvmha.features.reconcile.room_elsewhere import read_mark, stop_replicas
 from kvmha.host import CommandError
@@ -43,10 +45,11 @@ SECOND_LOOK_S = 2.0
 OLD_S = 120.0
 
 
-def guard_thin_pools(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(*on.CLUSTER, on.thin_pools, on.domains)
+def guard_thin_pools(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Do what the pools of this node need; tell whether none is tight. Raises CommandError, UserError, OSError."""
-    host = context.host
-    disks = [disk for disk in pool_disks.read(context.records).values() if disk.kind == "drbd"]
+    host = live.host
+    disks = [disk for disk in pool_disks.read(live.records).values() if disk.kind == "drbd"]
     if not disks or not host.exists(thin_pools.NO_SPACE_TIMEOUT):
         return True
     # Any other value is the administrator's.
@@ -55,9 +58,9 @@ def guard_thin_pools(context: MigrationContext, say: Callable[[str], None]) -> b
         say("writes to a full thin pool now wait until there is free space (no_space_timeout 0)")
     spaces = thin_pools.query_spaces(host, sorted({disk.place for disk in disks}))
     errors: list[str] = []
-    waiting = [guest for guest in _list_guests(context) if read_mark(guest)]
-    resumed = [guest for guest in waiting if _resume(context, guest, spaces, say, errors)]
-    guards = [_PoolGuard(context, [disk for disk in disks if disk.place == place], say) for place in spaces]
+    waiting = [guest for guest in _list_guests(live) if read_mark(guest)]
+    resumed = [guest for guest in waiting if _resume(live, guest, spaces, say, errors)]
+    guards = [_PoolGuard(live, [disk for disk in disks if disk.place == place], say) for place in spaces]
     has_changed = [guard.run(space) for guard, space in zip(guards, spaces.values())]
     for guard in guards:
         guard.room.send_alerts()
@@ -69,8 +72,8 @@ def guard_thin_pools(context: MigrationContext, say: Callable[[str], None]) -> b
     return waiting == resumed and not any(space.data.is_tight or space.metadata.is_tight for space in spaces.values())
 
 
-def _list_guests(context: MigrationContext) -> list[GuestResource]:
-    return [guest for guest in context.guests_on(context.here) if guest.identity.name]
+def _list_guests(live: LiveCluster) -> list[GuestResource]:
+    return [guest for guest in list_guests_on(live, live.here) if guest.identity.name]
 
 
 def _read_state(guest: GuestResource) -> GuestState | None:
@@ -80,7 +83,7 @@ def _read_state(guest: GuestResource) -> GuestState | None:
 
 
 def _resume(
-    context: MigrationContext,
+    live: LiveCluster,
     guest: GuestResource,
     spaces: Mapping[str, PoolSpace],
     say: Callable[[str], None],
@@ -100,9 +103,9 @@ def _resume(
     ):
         return False
     try:
-        libvirt = guest.libvirt(context.here)
+        libvirt = guest.libvirt(live.here)
         if is_paused:
-            if _may_have_copy(context, guest):
+            if _may_have_copy(live, guest):
                 return False
             libvirt.resume(guest.identity)
             say(f"{guest.name}: resumed, as the thin pool {mark['pool']} has free space")
@@ -113,12 +116,12 @@ def _resume(
     return True
 
 
-def _may_have_copy(context: MigrationContext, guest: GuestResource) -> bool:
+def _may_have_copy(live: LiveCluster, guest: GuestResource) -> bool:
     """Tell whether a migration has left the guest on another node too. Raises LibvirtError."""
-    seen = context.status.resource(guest.name)
-    if seen is not None and seen.nodes == (context.here,) and not (seen.pending or seen.is_failed or seen.is_blocked):
+    seen = live.status.resource(guest.name)
+    if seen is not None and seen.nodes == (live.here,) and not (seen.pending or seen.is_failed or seen.is_blocked):
         return False
-    return has_copy_on(guest, set(guest.listed_nodes) - {context.here} - absent_nodes.list_off(context.status))
+    return has_copy_on(guest, set(guest.listed_nodes) - {live.here} - absent_nodes.list_off(live.status))
 
 
 def _list_short_parts(space: PoolSpace, growth: Mapping[str, int], elapsed_s: float) -> list[str]:
@@ -134,9 +137,9 @@ def _list_short_parts(space: PoolSpace, growth: Mapping[str, int], elapsed_s: fl
 class _PoolGuard:
     """One look at a pool. A guest that libvirt does not pause holds up no other."""
 
-    def __init__(self, context: MigrationContext, disks: list[PoolDisk], say: Callable[[str], None]) -> None:
-        self._context = context
-        self._host = context.host
+    def __init__(self, live: LiveCluster, disks: list[PoolDisk], say: Callable[[str], None]) -> None:
+        self._live = live
+        self._host = live.host
         self._disks = disks
         self._say = say
         self._place = disks[0].place
@@ -169,7 +172,7 @@ class _PoolGuard:
                 self._alert("is full, and takes no more writes", "data" if not space.data.free else "metadata")
             return not last.get("full")
         for part in _list_short_parts(space, growth, elapsed_s):
-            paused = [guest.name for guest in _list_guests(self._context) if self._pause(guest, space, part)]
+            paused = [guest.name for guest in _list_guests(self._live) if self._pause(guest, space, part)]
             has_stopped = self._stop_replicas()
             if paused:
                 self._alert(f"is nearly full; paused until there is free space: {', '.join(paused)}", part)
@@ -205,7 +208,7 @@ class _PoolGuard:
 
     def _stop_replicas(self) -> bool:
         try:
-            return stop_replicas(self._context, self._place, self._say)
+            return stop_replicas(self._live, self._place, self._say)
         except CommandError as error:
             self.errors.append(f"the replicas in {self._place} were not stopped: {error}")
             return False
@@ -224,7 +227,7 @@ class _PoolGuard:
         if not any(pool_users.is_named(disk, status_xml) for disk in self._disks):
             return False
         try:
-            libvirt = guest.libvirt(self._context.here)
+            libvirt = guest.libvirt(self._live.here)
             # Marked first: a call that seems to fail may still pause it.
             libvirt.mark_no_room(guest.identity, pool=self._place, part=part, free=str(getattr(space, part).free))
             libvirt.suspend(guest.identity)
@@ -236,7 +239,7 @@ class _PoolGuard:
 
     def _alert(self, problem: str, part: str) -> None:
         name = self._disks[0].pool
-        here = self._context.here
+        here = self._live.here
         remedy = (pool_state.MORE_ROOM["drbd"] if part == "data" else pool_state.MORE_METADATA).format(
             place=self._place
         )

@@ -14,7 +14,6 @@ from collections.abc import Callable
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.features.migration.context import MigrationContext
 from kvmha.features.reconcile.failed_migrations import lift_blocks
 from kvmha.host import CommandError, Host
 from kvmha.policy.drbd.replica import PRIMARY, Replica
@@ -31,23 +30,23 @@ def follow_shutdown(host: Host, pid: int, say: Callable[[str], None]) -> None:
     """Do that until Pacemaker's process has ended."""
     while all(host.cmdline(pid) for _ in host.poll(INTERVAL_S, 0.5)):
         with contextlib.suppress(CommandError, UserError):
-            context = MigrationContext(host)
-            if context.status.has_majority:
-                lift_blocks(context, say)
-                _stop_replicas(context, say)
+            live = LiveCluster(host).read()
+            if live.status.has_majority:
+                lift_blocks(live, say)
+                _stop_replicas(live, say)
 
 
-def _stop_replicas(context: MigrationContext, say: Callable[[str], None]) -> None:
-    host = context.host
-    node = context.status.node(context.here)
+def _stop_replicas(live: LiveCluster, say: Callable[[str], None]) -> None:
+    host = live.host
+    node = live.status.node(live.here)
     if node is None or not node.is_shutting_down:
         return
-    for resource, guest in _list_kept_up(context):
+    for resource, guest in _list_kept_up(live):
         # The probe that follows would abort the transition of a migration.
         if is_needed(drbd.replica(host, resource.params["drbd_resource"])) or not LiveCluster(host).is_quiet():
             continue
         say(f"{resource.id}: stopping it here, as the cluster does not while it leaves {guest} alone")
-        argv = crm_resource.force_argv(resource.id, "stop", context.here, STOP_TIMEOUT_S)
+        argv = crm_resource.force_argv(resource.id, "stop", live.here, STOP_TIMEOUT_S)
         try:
             host.run(*argv, timeout=2 * STOP_TIMEOUT_S)
         except CommandError as error:
@@ -61,19 +60,19 @@ def is_needed(replica: Replica | None) -> bool:
     return replica.is_promoted or any(peer.role == PRIMARY and not peer.is_up_to_date for peer in replica.peers)
 
 
-def _list_kept_up(context: MigrationContext) -> list[tuple[Resource, str]]:
+def _list_kept_up(live: LiveCluster) -> list[tuple[Resource, str]]:
     """Return this node's managed replicas whose guest the cluster leaves alone on other nodes, with that guest."""
-    status = context.status
+    status = live.status
     guests = {}
-    for name, disks in primary_role.list_ties(context.records).items():
+    for name, disks in primary_role.list_ties(live.records).items():
         seen = status.resource(name)
-        if seen is not None and seen.nodes and context.here not in seen.nodes and not seen.is_managed:
+        if seen is not None and seen.nodes and live.here not in seen.nodes and not seen.is_managed:
             guests.update(dict.fromkeys(disks, name))
-    held = primary_role.list_held(context.records)
+    held = primary_role.list_held(live.records)
     own = {
         each.name.partition(":")[0]
         for each in status.resources
-        if context.here in each.nodes and each.is_managed and each.pending in ("", "Monitoring")
+        if live.here in each.nodes and each.is_managed and each.pending in ("", "Monitoring")
     }
-    replicas = (each for each in context.records.primitives() if each.id in own and held.get(each.parent) in guests)
+    replicas = (each for each in live.records.primitives() if each.id in own and held.get(each.parent) in guests)
     return [(each, guests[held[each.parent]]) for each in replicas]

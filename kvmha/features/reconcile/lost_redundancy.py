@@ -6,7 +6,8 @@ from collections.abc import Callable, Collection, Mapping
 
 from kvmha import alert
 from kvmha.cluster.state import redundancy_reports
-from kvmha.features.migration.context import MigrationContext
+from kvmha.cluster.state.live import LiveCluster
+from kvmha.features.reconcile import triggers as on
 from kvmha.host import Host
 from kvmha.ocf import state_file
 from kvmha.policy.hosts import early_warnings
@@ -23,22 +24,23 @@ ALERTS = {early_warnings.LINKS: "link-dead", early_warnings.CERTIFICATES: "certi
 QUERY_TIMEOUT_S = 5.0
 
 
-def report_redundancy(context: MigrationContext, cut_nodes: Collection[str], say: Callable[[str], None]) -> bool:
+@on.change_of(on.redundancy, on.clocks)
+def report_redundancy(live: LiveCluster, cut_nodes: Collection[str], say: Callable[[str], None]) -> bool:
     """Tell whether nothing waits for the next run. Raises CommandError, OSError.
 
     ``cut_nodes`` have lost a network, so their mail may not get out.
     """
-    host = context.host
-    online = [node.name for node in context.status.nodes if node.is_online and node.kind == "member"]
+    host = live.host
+    online = [node.name for node in live.status.nodes if node.is_online and node.kind == "member"]
     dead = _find_dead_links(host, online)
     lasting = _find_lasting(host, dead)
     own = RedundancyReport(dead_links=lasting, certificate=redundancy_reports.find_ending_certificate(host))
     reports = redundancy_reports.query(host, online)
-    if reports.get(context.here) != own:
+    if reports.get(live.here) != own:
         redundancy_reports.publish(host, own)
-    reports[context.here] = own
+    reports[live.here] = own
     sender = min(reports, key=lambda node: (node in cut_nodes, len(reports[node].dead_links), node))
-    return _send_alerts(host, reports, say, is_sender=sender == context.here) and len(lasting) == len(dead)
+    return _send_alerts(host, reports, say, is_sender=sender == live.here) and len(lasting) == len(dead)
 
 
 def _find_dead_links(host: Host, online: Collection[str]) -> list[DeadLink]:

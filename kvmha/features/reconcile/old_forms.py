@@ -15,7 +15,7 @@ from collections.abc import Callable
 from kvmha.actions.guest_config.guest_store import read_description
 from kvmha.cluster.description.configuration.resources import FOLLOWER_META, follower_colocation
 from kvmha.cluster.state.live import LiveCluster
-from kvmha.features.migration.context import MigrationContext
+from kvmha.features.reconcile import triggers as on
 from kvmha.host import Host
 from kvmha.store.files import PROBES
 from kvmha.tools.pacemaker import cib, consent
@@ -36,9 +36,10 @@ PROBE_FIELDS = ("params.monitor_scripts", "params.service_probe")
 Edit = Callable[[Element], None]
 
 
-def migrate_old_forms(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(*on.CLUSTER)
+def migrate_old_forms(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Rewrite those of managed guests; tell whether nothing had to wait. Raises CommandError, UserError."""
-    edits = {**_plan_orders(context), **_plan_probes(context), **_plan_addresses(context)}
+    edits = {**_plan_orders(live), **_plan_probes(live), **_plan_addresses(live)}
     if not edits:
         return True
 
@@ -47,34 +48,34 @@ def migrate_old_forms(context: MigrationContext, say: Callable[[str], None]) -> 
             edit(root)
 
     # Pacemaker restarts a guest for a new parameter if it lacks the word of its agent that a reload will do.
-    if not LiveCluster(context.host, context.document.edited(edit_all)).is_quiet():
+    if not LiveCluster(live.host, live.document.edited(edit_all)).is_quiet():
         return False
     done: list[str] = []
 
     def edit_if_unchanged(root: Element) -> None:
         # The change of the configuration starts the next run.
-        done[:] = edits if root.get("epoch") == context.document.root.get("epoch") else ()
+        done[:] = edits if root.get("epoch") == live.root.get("epoch") else ()
         if done:
             edit_all(root)
 
-    if not context.edit_when_quiet(edit_if_unchanged):
+    if not live.edit_when_quiet(edit_if_unchanged):
         return False
     for line in done:
         say(line)
     return True
 
 
-def _may_act(context: MigrationContext, *guests: str) -> bool:
-    return all(consent.may_act(context.document, context.status, guest) for guest in guests)
+def _may_act(live: LiveCluster, *guests: str) -> bool:
+    return all(consent.may_act(live.document, live.status, guest) for guest in guests)
 
 
-def _plan_orders(context: MigrationContext) -> dict[str, Edit]:
+def _plan_orders(live: LiveCluster) -> dict[str, Edit]:
     """Return the edits for the field ``after`` as one order of starts, with which a guest waited without a limit."""
-    orders = (each for each in context.records.orders if _is_order_of_starts(each))
+    orders = (each for each in live.records.orders if _is_order_of_starts(each))
     return {
         f"{order.then}: its order after {order.first} has today's form": functools.partial(_split_order, order)
         for order in orders
-        if _may_act(context, order.first, order.then)
+        if _may_act(live, order.first, order.then)
     }
 
 
@@ -97,14 +98,14 @@ def _split_order(old: Order, root: Element) -> None:
         applied_digests.follow(root, before, (old.id, name))
 
 
-def _plan_addresses(context: MigrationContext) -> dict[str, Edit]:
+def _plan_addresses(live: LiveCluster) -> dict[str, Edit]:
     """Return the edits for the field ``follows`` without FOLLOWER_META, where a failing address moved its guest."""
     edits: dict[str, Edit] = {}
-    for tie in context.records.colocations:
-        address = context.records.resource(tie.resource)
+    for tie in live.records.colocations:
+        address = live.records.resource(tie.resource)
         if address is None or address.agent != ADDRESS_AGENT or FOLLOWER_META.keys() <= address.meta.keys():
             continue
-        if tie == follower_colocation(address.id, tie.with_resource) and _may_act(context, address.id):
+        if tie == follower_colocation(address.id, tie.with_resource) and _may_act(live, address.id):
             line = f"{address.id}: its failures no longer move {tie.with_resource}"
             edits[line] = functools.partial(_set_follower_meta, address.id)
     return edits
@@ -117,25 +118,25 @@ def _set_follower_meta(address: str, root: Element) -> None:
     applied_digests.follow(root, before, (address,), only=[f"meta.{name}" for name in FOLLOWER_META])
 
 
-def _plan_probes(context: MigrationContext) -> dict[str, Edit]:
+def _plan_probes(live: LiveCluster) -> dict[str, Edit]:
     """Return the edits for ``service.probe`` as a script that was rendered for each node. The files stay."""
     edits: dict[str, Edit] = {}
-    for guest in context.records.primitives():
+    for guest in live.records.primitives():
         scripts = guest.params.get("monitor_scripts", "").split()
         path = next((script for script in scripts if script.startswith(PROBES.place)), "")
-        if not path or not _may_act(context, guest.id) or _is_described(context, guest.id, path):
+        if not path or not _may_act(live, guest.id) or _is_described(live, guest.id, path):
             continue
         # A later address counts more than the one in the script.
-        if address := guest.params.get("service_probe") or _read_address(context.host, path):
+        if address := guest.params.get("service_probe") or _read_address(live.host, path):
             values = {"monitor_scripts": " ".join(each for each in scripts if each != path), "service_probe": address}
             line = f"{guest.id}: the agent asks its service, in place of {path}"
             edits[line] = functools.partial(_set_params, guest.id, values)
     return edits
 
 
-def _is_described(context: MigrationContext, name: str, path: str) -> bool:
+def _is_described(live: LiveCluster, name: str, path: str) -> bool:
     """Tell whether cluster.yaml itself names a script, so that the next apply would bring it back."""
-    described = read_description(context.host, context.document)[0]
+    described = read_description(live.host, live.document)[0]
     return any(
         path in (guest.service and guest.service.probe, *guest.options.get("monitor_scripts", "").split())
         for guest in (described.guests if described else ())

@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable
 
 from kvmha.cluster.state.live import LiveCluster
-from kvmha.features.migration.context import MigrationContext
+from kvmha.features.reconcile import triggers as on
 from kvmha.host import CommandError
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, node_status
@@ -21,29 +21,30 @@ QUESTION_TIMEOUT_S = 5.0
 TIMEOUT_S = 30.0
 
 
-def update_coordinator(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(*on.CLUSTER)
+def update_coordinator(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Tell whether the coordinator has this node's configuration, or a later one. Raises CommandError."""
-    host = context.host
-    coordinator = next((node.name for node in context.status.nodes if node.is_dc), context.here)
-    if coordinator == context.here:
+    host = live.host
+    coordinator = next((node.name for node in live.status.nodes if node.is_dc), live.here)
+    if coordinator == live.here:
         return True
     # In this order: the coordinator has then seen each change that this node has.
-    own = _parse_version(context.document.text)
+    own = _parse_version(live.text)
     try:
         theirs = _parse_version(host.run(*cib.VERSION_ARGV, "--node", coordinator, timeout=QUESTION_TIMEOUT_S).out)
     except CommandError:
         return False
     if theirs >= own:
         return True
-    live = LiveCluster(host).document
-    is_joining = "dc-uuid" not in live.root.attrib or bool(node_status.joining_nodes(live.root))
-    if not is_joining and not node_status.has_pending_action(live.root):
+    document = LiveCluster(host).document
+    is_joining = "dc-uuid" not in document.root.attrib or bool(node_status.joining_nodes(document.root))
+    if not is_joining and not node_status.has_pending_action(document.root):
         # A node counts a replacement only if it changes something there. So it changes something on all of them.
-        root = live.copy_tree()
+        root = document.copy_tree()
         options = editor.find_or_add_section(root, "crm_config")
         editor.set_value(root, options, "cluster_property_set", "last-lrm-refresh", str(int(host.wall_clock())))
         host.run(cib.PROGRAM, "--replace", "--xml-pipe", given=cib.format_tree(root), timeout=TIMEOUT_S)
-        say(f"{coordinator}: is the DC and had an older configuration; it now has that of {context.here}")
+        say(f"{coordinator}: is the DC and had an older configuration; it now has that of {live.here}")
     return False
 
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from kvmha.features.migration.context import MigrationContext
+from kvmha.cluster.state.live import LiveCluster
+from kvmha.features.reconcile import triggers as on
 from kvmha.tools.pacemaker import consent, crm_resource
 from kvmha.tools.pacemaker.cib import Element, node_status
 from kvmha.tools.pacemaker.cib.node_status import DEGRADED, RUNNING
@@ -19,14 +20,15 @@ TIMEOUT_S = 30.0
 AHEAD_S = 60.0
 
 
-def probe_again(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(*on.CLUSTER)
+def probe_again(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Do that; tell whether there was no such resource. Raises CommandError."""
-    root = context.document.root
-    remarks = _find_future_remarks(root, context.here, context.host.wall_clock())
-    overlooked = sorted({*_find_overlooked(root, context.here), *remarks})
-    names = [name for name in overlooked if consent.may_act(context.document, context.status, name)]
-    for name in names if names and context.is_quiet() else ():
-        crm_resource.refresh(context.host, name, node=context.here, timeout=TIMEOUT_S, is_alone=True)
+    root = live.root
+    remarks = _find_future_remarks(root, live.here, live.host.wall_clock())
+    overlooked = sorted({*_find_overlooked(root, live.here), *remarks})
+    names = [name for name in overlooked if consent.may_act(live.document, live.status, name)]
+    for name in names if names and live.is_quiet() else ():
+        crm_resource.refresh(live.host, name, node=live.here, timeout=TIMEOUT_S, is_alone=True)
         say(f"{name}: is probed again, as its results are out of order since the clock was set back")
     return not names
 

@@ -10,9 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from kvmha.actions.guest_config.guest_resource import GuestResource, list_guests_on
 from kvmha.actions.pools import absent_nodes
 from kvmha.cluster.state.live import LiveCluster
-from kvmha.features.migration.context import GuestResource, MigrationContext
+from kvmha.features.reconcile import triggers as on
 from kvmha.features.reconcile.blocked_guests import has_copy_on
 from kvmha.features.reconcile.turns import repair_each
 from kvmha.resources.virtual_domain import started_domains
@@ -21,20 +22,19 @@ from kvmha.tools.pacemaker.orphaned_moves import CLEANUP_TIMEOUT_S
 from kvmha.tools.qemu import qemu_process
 
 
-def unblock_paused_sources(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(on.status, on.domains, on.agent_notes)
+def unblock_paused_sources(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Clear the failure of those on this node; tell whether no guest is paused for a migration. Raises UserError."""
-    paused = [guest for guest in context.guests_on(context.here) if is_paused_for_migration(guest)]
-    online = [node.name for node in context.status.nodes if node.is_online]
+    paused = [guest for guest in list_guests_on(live, live.here) if is_paused_for_migration(guest)]
+    online = [node.name for node in live.status.nodes if node.is_online]
 
     def unblock(guest: GuestResource) -> None:
-        others = set(guest.listed_nodes) - {context.here} - absent_nodes.list_off(context.status)
-        if guest.blocked_on and not has_copy_on(guest, others) and LiveCluster(context.host).is_quiet():
+        others = set(guest.listed_nodes) - {live.here} - absent_nodes.list_off(live.status)
+        if guest.blocked_on and not has_copy_on(guest, others) and LiveCluster(live.host).is_quiet():
             say(f"{guest.name}: paused since its migration failed; clearing the failure, so the cluster restarts it")
-            probes.refresh_after_migration(
-                context.host, guest.name, online, runs_on=context.here, timeout=CLEANUP_TIMEOUT_S
-            )
+            probes.refresh_after_migration(live.host, guest.name, online, runs_on=live.here, timeout=CLEANUP_TIMEOUT_S)
 
-    repair_each((guest for guest in paused if consent.may_act(context.document, context.status, guest.name)), unblock)
+    repair_each((guest for guest in paused if consent.may_act(live.document, live.status, guest.name)), unblock)
     # The failure of a migration that is still under way starts no run.
     return not paused
 

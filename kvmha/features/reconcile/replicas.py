@@ -10,20 +10,21 @@ from kvmha.actions.pools.live_pools import open_pools
 from kvmha.actions.pools.repair import repair_node
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.features.migration.context import MigrationContext
+from kvmha.features.reconcile import triggers as on
 from kvmha.nodes.lock import HeldError
 from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import pool_disks
 
 
-def outdate_absent_peers(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(*on.CLUSTER, on.drbd_peers)
+def outdate_absent_peers(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Let the disks of stopped guests outlast a reboot of this node; tell whether none is left to see to."""
-    host = context.host
+    host = live.host
     errors = []
-    parted = lone_replica.list_parted(host, context.records)
+    parted = lone_replica.list_parted(host, live.records)
     for name, peer in list(parted.items()):
         try:
-            if lone_replica.outdate_peer(context, name, peer):
+            if lone_replica.outdate_peer(live, name, peer):
                 say(f"{name}: marked the replica on {parted.pop(name)} as outdated, to go on without that node")
         except UserError as error:
             errors.append(str(error))
@@ -32,29 +33,31 @@ def outdate_absent_peers(context: MigrationContext, say: Callable[[str], None]) 
     return not parted
 
 
-def remove_snapshots(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(*on.CLUSTER)
+def remove_snapshots(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Remove the snapshots that were removed without this node; tell whether none is left. Raises CommandError."""
-    ids = removed_snapshots.read(context.records, context.here)
-    if ids and not LiveCluster(context.host).is_quiet():
+    ids = removed_snapshots.read(live.records, live.here)
+    if ids and not LiveCluster(live.host).is_quiet():
         return False
     if ids:
-        for name in removed_snapshots.remove(context.host, context.here, ids):
-            say(f"snapshot {name} removed on {context.here} too")
+        for name in removed_snapshots.remove(live.host, live.here, ids):
+            say(f"snapshot {name} removed on {live.here} too")
     return True
 
 
-def catch_up(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(*on.CLUSTER, on.drbd_peers, on.thin_pools)
+def catch_up(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Do to this node's replicas what was done without it; tell whether nothing waits. Raises as ``repair_node``."""
-    live = context.records
-    node = context.status.node(context.here)
-    due = replica_bans.list_due(live, pool_disks.read(live).values())
-    if not any(name == context.here for name, _words, _disk in due) or node is None:
+    records = live.records
+    node = live.status.node(live.here)
+    due = replica_bans.list_due(records, pool_disks.read(records).values())
+    if not any(name == live.here for name, _words, _disk in due) or node is None:
         return True
-    if node.is_standby or not consent.is_node_managed(live, node):
+    if node.is_standby or not consent.is_node_managed(records, node):
         return True
-    if not node.is_online or not LiveCluster(context.host).is_quiet():
+    if not node.is_online or not LiveCluster(live.host).is_quiet():
         return False
     try:
-        return not repair_node(open_pools(context.host, say), context.here, is_background=True).waiting
+        return not repair_node(open_pools(live.host, say), live.here, is_background=True).waiting
     except HeldError:
         return False

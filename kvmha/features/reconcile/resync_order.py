@@ -13,7 +13,8 @@ from collections import Counter
 from collections.abc import Callable
 
 from kvmha.cluster.description import primary_role
-from kvmha.features.migration.context import MigrationContext
+from kvmha.cluster.state.live import LiveCluster
+from kvmha.features.reconcile import triggers as on
 from kvmha.features.reconcile.stalled_resyncs import StalledResyncs
 from kvmha.host import Host
 from kvmha.ocf import state_file
@@ -27,13 +28,14 @@ STATE_FILE = ("resyncs", "order")
 """By each minor number that is in the order, the one that it waits for."""
 
 
-def order_resyncs(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(on.drbd_peers)
+def order_resyncs(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Keep that order, and see to what has stalled; tell whether nothing is received. Raises CommandError, OSError."""
-    receiving = _list_receiving(context)
-    stalls = StalledResyncs(context, say)
+    receiving = _list_receiving(live)
+    stalls = StalledResyncs(live, say)
     stalled = stalls.find(receiving)
     try:
-        _set_order(context.host, [each for each in receiving if each not in stalled and not each.paused_by], say)
+        _set_order(live.host, [each for each in receiving if each not in stalled and not each.paused_by], say)
     finally:
         stalls.handle(stalled)
     return not receiving and stalls.is_done
@@ -64,25 +66,25 @@ def _set_order(host: Host, queue: list[Resync], say: Callable[[str], None]) -> N
         say(f"replicas catch up in this order: {', '.join(each.resource for each in queue)}")
 
 
-def _list_receiving(context: MigrationContext) -> list[Resync]:
+def _list_receiving(live: LiveCluster) -> list[Resync]:
     """Return the devices that receive: those of running guests first, then by priority, then the quickest guest."""
-    live = context.records
-    own = {each.params.get("drbd_resource") for each in live.primitives() if each.agent == DRBD_AGENT}
+    records = live.records
+    own = {each.params.get("drbd_resource") for each in records.primitives() if each.agent == DRBD_AGENT}
     if not own:
         return []
     # Of two sources, one is paused.
-    paused_first = sorted(resyncs.query(context.host), key=lambda each: not each.is_paused)
+    paused_first = sorted(resyncs.query(live.host), key=lambda each: not each.is_paused)
     receiving = {each.minor: each for each in paused_first if each.is_target and each.resource in own}
-    guests = {disk: guest for guest, disks in primary_role.list_ties(live).items() for disk in disks}
+    guests = {disk: guest for guest, disks in primary_role.list_ties(records).items() for disk in disks}
     remaining: Counter[str] = Counter()
     for each in receiving.values():
         remaining[guests.get(each.resource, "")] += each.remaining_kib
 
     def rank(resync: Resync) -> tuple[bool, int, int, str, int]:
         name = guests.get(resync.resource, "")
-        seen = context.status.resource(name)
-        resource = live.resource(name)
-        priority = parse_score(live.effective(resource).meta.get("priority", "0")) if resource else 0
+        seen = live.status.resource(name)
+        resource = records.resource(name)
+        priority = parse_score(records.effective(resource).meta.get("priority", "0")) if resource else 0
         return not (seen and seen.nodes), -(priority or 0), remaining[name], name, resync.minor
 
     return sorted(receiving.values(), key=rank)

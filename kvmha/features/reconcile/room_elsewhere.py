@@ -12,13 +12,14 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Collection
 
+from kvmha.actions.guest_config.guest_resource import GuestResource, list_guests_on
 from kvmha.actions.pools import drbd_resources, replica_bans
 from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration import balance
-from kvmha.features.migration.context import GuestResource, MigrationContext
 from kvmha.features.reconcile import departures
+from kvmha.features.reconcile import triggers as on
 from kvmha.host import CommandError
 from kvmha.policy.cluster.holds import POOL_FULL
 from kvmha.policy.disks.pool_state import name_first
@@ -30,15 +31,15 @@ from kvmha.tools.pacemaker.cib import Element, pool_disks
 from kvmha.tools.qemu import qemu_process
 
 
-def stop_replicas(context: MigrationContext, place: str, say: Callable[[str], None]) -> bool:
+def stop_replicas(live: LiveCluster, place: str, say: Callable[[str], None]) -> bool:
     """Ban this node's replicas that other nodes write, in a thin pool; tell whether there were any.
 
     Raises CommandError.
     """
-    host = context.host
-    here = context.here
-    node = context.status.node(here)
-    if node is None or not consent.is_node_managed(context.records, node):
+    host = live.host
+    here = live.here
+    node = live.status.node(here)
+    if node is None or not consent.is_node_managed(live.records, node):
         return False
     replicas = DrbdNode(here, host, place).query_replicas()
     written = {
@@ -46,17 +47,17 @@ def stop_replicas(context: MigrationContext, place: str, say: Callable[[str], No
         for name, replica in replicas.items()
         if not replica.is_promoted and any(peer.role == "Primary" for peer in replica.peers)
     }
-    disks = [disk for disk in _list_disks(context, place) if disk.name in written]
-    roomy = _list_nodes_with_room(context, place, disks)
-    disks = [disk for disk in disks if any(drbd_resources.is_usable(context.status, disk.name, each) for each in roomy)]
+    disks = [disk for disk in _list_disks(live, place) if disk.name in written]
+    roomy = _list_nodes_with_room(live, place, disks)
+    disks = [disk for disk in disks if any(drbd_resources.is_usable(live.status, disk.name, each) for each in roomy)]
     space = thin_pools.query_spaces(host, [place]).get(place)
     if not disks or space is None or space.is_full:
         return False
     names: list[str] = []
 
     def ban(root: Element) -> None:
-        live = cib.read_records(root)
-        whole = [disk for disk in disks if not replica_bans.read(live, disk)]
+        records = cib.read_records(root)
+        whole = [disk for disk in disks if not replica_bans.read(records, disk)]
         names[:] = [disk.name for disk in whole]
         for disk in whole:
             replica_bans.write(root, disk, here, POOL_FULL)
@@ -67,20 +68,21 @@ def stop_replicas(context: MigrationContext, place: str, say: Callable[[str], No
     return True
 
 
-def move_paused_guest(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(on.domains)
+def move_paused_guest(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Migrate one guest that a pool has paused; the next run looks again. Tell if none is paused.
 
     The watch of its new node resumes it. Raises CommandError.
     """
-    host = context.host
-    guests = (guest for guest in context.guests_on(context.here) if guest.identity.name)
+    host = live.host
+    guests = (guest for guest in list_guests_on(live, live.here) if guest.identity.name)
     paused = {guest.name: mark["pool"] for guest in guests if (mark := read_mark(guest))}
-    if not paused or balance.cluster_errors(context):
+    if not paused or balance.cluster_errors(live):
         return not paused
     for name, place in paused.items():
-        if not departures.is_due(host, name) or not consent.may_act(context.document, context.status, name):
+        if not departures.is_due(host, name) or not consent.may_act(live.document, live.status, name):
             continue
-        targets = _list_nodes_with_room(context, place, _list_disks(context, place))
+        targets = _list_nodes_with_room(live, place, _list_disks(live, place))
         if not targets or not LiveCluster(host).is_quiet():
             continue
         try:
@@ -89,7 +91,7 @@ def move_paused_guest(context: MigrationContext, say: Callable[[str], None]) -> 
             departures.postpone(host, name, departures.REFUSED_S)
             say(f"{name}: stays paused: {without_subject(name, error)}")
         else:
-            stop_replicas(MigrationContext(host), place, say)
+            stop_replicas(LiveCluster(host).read(), place, say)
             break
     return False
 
@@ -99,18 +101,18 @@ def read_mark(guest: GuestResource) -> dict[str, str]:
     return qemu_process.parse_no_room_mark(qemu_process.read_status_xml(guest.host, guest.identity))
 
 
-def _list_disks(context: MigrationContext, place: str) -> list[PoolDisk]:
-    disks = pool_disks.read(context.records).values()
-    return [disk for disk in disks if (disk.place, disk.state) == (place, READY) and context.here in disk.nodes]
+def _list_disks(live: LiveCluster, place: str) -> list[PoolDisk]:
+    disks = pool_disks.read(live.records).values()
+    return [disk for disk in disks if (disk.place, disk.state) == (place, READY) and live.here in disk.nodes]
 
 
-def _list_nodes_with_room(context: MigrationContext, place: str, disks: Collection[PoolDisk]) -> list[str]:
+def _list_nodes_with_room(live: LiveCluster, place: str, disks: Collection[PoolDisk]) -> list[str]:
     """Return the other nodes of these disks that are in service, and whose pool is not tight."""
-    serving = {node.name for node in context.status.nodes if node.is_online and not node.is_standby}
+    serving = {node.name for node in live.status.nodes if node.is_online and not node.is_standby}
     nodes = []
-    for node in sorted({node for disk in disks for node in disk.nodes} & serving - {context.here}):
+    for node in sorted({node for disk in disks for node in disk.nodes} & serving - {live.here}):
         with contextlib.suppress(CommandError):
-            space = thin_pools.query_spaces(context.access.host_of(node), [place]).get(place)
+            space = thin_pools.query_spaces(live.access.host_of(node), [place]).get(place)
             if space is not None and not (space.data.is_tight or space.metadata.is_tight):
                 nodes.append(node)
     return nodes

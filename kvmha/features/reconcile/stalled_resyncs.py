@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from kvmha import alert
-from kvmha.features.migration.context import MigrationContext
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.ocf import state_file
 from kvmha.policy.drbd import resync_progress
 from kvmha.policy.drbd.replica import CONNECTED, STANDALONE, Replica
@@ -49,9 +49,9 @@ class Sample(Record):
 class StalledResyncs:
     """One look of the watch. Methods raise CommandError, OSError."""
 
-    def __init__(self, context: MigrationContext, say: Callable[[str], None]) -> None:
-        self._context = context
-        self._host = context.host
+    def __init__(self, live: LiveCluster, say: Callable[[str], None]) -> None:
+        self._live = live
+        self._host = live.host
         self._say = say
         self._now = round(self._host.now())
         self._before = {}
@@ -92,7 +92,7 @@ class StalledResyncs:
             state_file.write(self._host, *PROGRESS_FILE, texts)
         for resync in stalled:
             if resync.minor not in self._before or not self._before[resync.minor].retry_at:
-                problem, remedy = resync_progress.describe_stall(resync.resource, self._context.here, resync.paused_by)
+                problem, remedy = resync_progress.describe_stall(resync.resource, self._live.here, resync.paused_by)
                 alert.tell(self._host, ALERT, resync.resource, with_remedy(problem, remedy))
         try:
             for name in dict.fromkeys(each.resource for each in due):
@@ -102,11 +102,11 @@ class StalledResyncs:
         self._publish(stalled)
 
     def _disconnect(self, name: str) -> None:
-        context = self._context
+        live = self._live
         replica = drbd.replica(self._host, name, statistics=True)
-        primitives = (each for each in context.records.primitives() if each.agent == DRBD_AGENT)
+        primitives = (each for each in live.records.primitives() if each.agent == DRBD_AGENT)
         primitive = next(each for each in primitives if each.params.get("drbd_resource") == name)
-        if replica and may_disconnect(replica) and consent.may_act(context.document, context.status, primitive.id):
+        if replica and may_disconnect(replica) and consent.may_act(live.document, live.status, primitive.id):
             conf = primitive.params.get("drbdconf") or commands.DEFAULT_CONFIGURATION
             state_file.write(self._host, *PARTED_FILE, {**state_file.read(self._host, *PARTED_FILE), name: conf})
             self._say(f"{name}: its resync makes no progress: connecting again")

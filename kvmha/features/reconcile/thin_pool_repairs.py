@@ -8,13 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from kvmha.features.migration.context import MigrationContext
+from kvmha.cluster.state.live import LiveCluster
+from kvmha.features.reconcile import triggers as on
 from kvmha.host import Host
 from kvmha.tools import drbd
 from kvmha.tools.block import block_device, lvm, thin_pools
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 
 
+@on.change_of(on.thin_pools)
 def release_metadata_snapshots(host: Host, say: Callable[[str], None]) -> bool:
     """Release those of dead commands; tell whether no command has one. Raises CommandError, OSError."""
     released = lvm.release_metadata_snapshots(host)
@@ -23,13 +25,14 @@ def release_metadata_snapshots(host: Host, say: Callable[[str], None]) -> bool:
     return released == []
 
 
-def switch_zeroing_on(context: MigrationContext, say: Callable[[str], None]) -> bool:
+@on.change_of(on.thin_pools)
+def switch_zeroing_on(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Have the pools below the replicas of our agent zero new chunks; tell whether all did. Raises CommandError."""
-    host = context.host
+    host = live.host
     devices = [name for name in host.list_names(block_device.BLOCK) if name.startswith(block_device.DRBD)]
     if not thin_pools.query_without_zeroing(host, devices):
         return True
-    primitives = context.records.primitives()
+    primitives = live.records.primitives()
     own = {each.params.get("drbd_resource") for each in primitives if each.agent == DRBD_AGENT}
     replicas = drbd.parse_events(host.run(*drbd.events_argv(), timeout=drbd.TIMEOUT).out)
     volumes = (volume for replica in replicas if replica.resource in own for volume in replica.volumes)

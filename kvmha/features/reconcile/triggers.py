@@ -1,4 +1,4 @@
-"""What wakes the watch. Each trigger returns what it sees of one subject, and each step of ``run`` names its triggers.
+"""What wakes the watch. Each trigger returns what it sees of one subject, and each step of the watch names its own.
 
 Before a run, all that is seen is written to SEEN. No run starts while that is the same as DONE, which only a run leaves
 that has finished all its steps. This module is as light as a monitor.
@@ -12,6 +12,14 @@ from kvmha.tools.block import dmsetup
 from kvmha.tools.linux import unwritable_folders
 from kvmha.tools.qemu import qemu_process
 from kvmha.tools.systemd import timer_rest
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import TypeVar
+
+    Step = TypeVar("Step", bound=Callable[..., bool])
+    Trigger = Callable[[Observer], object]
 
 SEEN = "/run/kvmha/watch.seen"
 DONE = "/run/kvmha/watch.done"
@@ -27,6 +35,19 @@ STATUS_XPATH = (
     " | //lrm_rsc_op[@rc-code=190 or @rc-code=191][@interval>0][not(@operation_key=../*/@id)]"
     " | //node_state[@crmd='offline' or @crmd='0']"
 )
+
+
+OF_STEPS: dict[object, tuple[Trigger, ...]] = {}
+
+
+def change_of(*triggers: Trigger) -> Callable[[Step], Step]:
+    """Mark a function as a step of the watch, which has to run when one of these triggers sees something new."""
+
+    def mark(step: Step) -> Step:
+        OF_STEPS[step] = triggers
+        return step
+
+    return mark
 
 
 def has_changed(node: Observer) -> bool:
@@ -170,6 +191,11 @@ def _query_status(node: Observer) -> str:
 def _query_attribute(node: Observer, name: str) -> str:
     return node.query("attrd_updater", "--query", "--all", "--name", name)
 
+
+CLUSTER = (configuration, status)
+
+CAUSES = (*CLUSTER, unwritable, shares, devices, networks)
+"""Of a failure, which is tried again when its cause has gone."""
 
 ALL = (
     *(configuration, status, offline_time, members, lost_configurations, clocks, networks, redundancy, unwritable),

@@ -13,8 +13,9 @@ from kvmha.firmware import paths
 from kvmha.host import CommandError, Host
 from kvmha.policy.backups.disk_snapshots import UNDO, DiskSnapshot
 from kvmha.remedy import about
-from kvmha.tools.domain import boot_order, differences, drives, moved_definition, new_machine
+from kvmha.tools.domain import boot_order, differences, drives, new_machine
 from kvmha.tools.domain.disks import parse_hard_disks
+from kvmha.tools.domain.genid import follow_genid
 from kvmha.tools.pacemaker.cib import Document
 
 
@@ -30,7 +31,7 @@ def find_definition(document: Document, guest: str, record: SnapshotRecord) -> s
     loaded = {drive.source for drive in drives.list_drives(current)}
     for drive in (drive for drive in drives.list_drives(xml) if drive.source and drive.source not in loaded):
         xml = drives.with_medium(xml, drive.target, "")
-    return moved_definition.follow_genid(xml, current)
+    return follow_genid(xml, current)
 
 
 def describe_changes(document: Document, guest: str, record: SnapshotRecord) -> list[str]:

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from kvmha.actions.command_frame import claims
 from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.guest_config.guest_resource import GuestResource, list_guests_on
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
@@ -43,7 +44,7 @@ class GuestMoves:
 
     def names_on(self, node: str) -> tuple[str, ...]:
         """Return the guests that a node runs."""
-        return tuple(guest.name for guest in MigrationContext(self.host).guests_on(node))
+        return tuple(guest.name for guest in list_guests_on(MigrationContext(self.host), node))
 
     def existing(self, guests: Iterable[str]) -> tuple[str, ...]:
         """Return those guests that nobody has removed or stopped meanwhile."""
@@ -98,7 +99,7 @@ class GuestMoves:
 
     def _migrate(self, name: str, target: str) -> str:
         context = MigrationContext(self.host)
-        guest = context.guest(name)
+        guest = GuestResource(context, name)
         if guest.nodes == (target,):
             return ""
         try:

@@ -7,7 +7,7 @@ from functools import partial
 
 from kvmha.host import Host
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource, probes
-from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.cib import holds, move_constraint
 
 CLUSTER_TIMEOUT_S = 30.0
 CLEANUP_TIMEOUT_S = 60.0
@@ -19,13 +19,13 @@ def remove_orphaned_moves(host: Host, guests: Iterable[str], *, timeout: float) 
     Raises CommandError if the moves are not over in time.
     """
     ours = frozenset(guests)
-    if not ours & set(move_constraint.constrained_resources(cib.parse_tree(cib.query(host)))):
+    if not ours & set(holds.list_moved(cib.parse_tree(cib.query(host)))):
         return
     # Without its constraint the cluster would stop a guest that is half over.
     crm_resource.wait_idle(host, timeout=timeout)
     status = crm_mon.query(host, timeout=CLUSTER_TIMEOUT_S)
     root = cib.parse_tree(cib.query(host))
-    for guest in sorted(ours & set(move_constraint.constrained_resources(root))):
+    for guest in sorted(ours & set(holds.list_moved(root))):
         resource = status.resource(guest) if status is not None else None
         nodes = [node.name for node in status.nodes if node.is_online] if status is not None else []
         runs_on = move_constraint.find_running_node(root, guest, resource.nodes) if resource is not None else ""

@@ -29,7 +29,7 @@ def asked(mocker):
     done = []
     status = SimpleNamespace(is_online=True, is_standby=False)
     context = SimpleNamespace(
-        host=FakeHost(), check_node=lambda name: name, nodes=(), guests_on=lambda _node: (), access=None, document=None,
+        host=FakeHost(), check_node=lambda name: name, nodes=(), access=None, document=None,
         status=SimpleNamespace(node=lambda _name: status, resources=()),
         records=SimpleNamespace(properties={}, colocations=(), primitives=tuple, effective=None),
     )  # fmt: skip
@@ -38,6 +38,7 @@ def asked(mocker):
         at_once=2, seconds=0.0,
     )  # fmt: skip
     mocker.patch.object(drain, "MigrationContext", return_value=context)
+    mocker.patch.object(drain, "list_guests_on", return_value=())
     mocker.patch.object(drain, "data_loss_errors", return_value=[])
     mocker.patch.object(drain.claims, "query", return_value=[])
     mocker.patch.object(drain.waiting_writes, "refuse_standby")

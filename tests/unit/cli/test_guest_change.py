@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from kvmha.store import decision_journal
+from kvmha.store import decision_journal, decision_reader
 from kvmha.tools.domain import disk_sources
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
@@ -302,13 +302,13 @@ def test_a_dry_run_changes_and_records_nothing(added, capsys, libvirts, words, l
     web2 = kept_domain(other, name="web2")
     web2 = web2.replace(identity=web2.identity.replace(uuid=UUID.replace("3f1f9a52", "4f1f9a52")))
     domains = libvirts["n1"].keep(kept_domain(XML.replace("1024", "512")), web2)
-    before = files_of(added), list(decision_journal.read_entries(added))
+    before = files_of(added), list(decision_reader.read_entries(added))
     capsys.readouterr()
     assert run(added, *words, "--dry-run") == 0
     output = capsys.readouterr().out
     assert line in output
     assert output.endswith("dry run: nothing was changed\n")
-    assert ((files_of(added), list(decision_journal.read_entries(added))), domains.calls) == (before, [])
+    assert ((files_of(added), list(decision_reader.read_entries(added))), domains.calls) == (before, [])
 
 
 def test_a_dry_run_is_refused_as_the_real_run_and_logs_no_override(added, capsys, monkeypatch):

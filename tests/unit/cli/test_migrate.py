@@ -29,10 +29,9 @@ def asked(mocker):
     guest = SimpleNamespace(name="web1", nodes=("n1",), param=lambda _name: "live")
     view = SimpleNamespace(target="n2", guest=SimpleNamespace(memory_mib=0.0), path=None)
     preflight = migration_preflight.Preflight(guest="web1", source="n1", target="n2", verdict="live", reasons=())
-    context = SimpleNamespace(
-        guest=lambda _name: guest, check_node=lambda name: name, host=None, document=cib.load(EMPTY)
-    )
+    context = SimpleNamespace(check_node=lambda name: name, host=None, document=cib.load(EMPTY))
     mocker.patch.object(manual_move, "MigrationContext", return_value=context)
+    mocker.patch.object(manual_move, "GuestResource", return_value=guest)
     mocker.patch.object(manual_move, "recover_disk_copy", return_value=False)
     mocker.patch.object(manual_move, "recover_failed_move", return_value=False)
     mocker.patch.object(migrate, "format_result", return_value="web1: migrated")

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.cli.main import main
 from kvmha.cluster.state import update_record
 from kvmha.features.migration import placement_check, preflight
@@ -16,7 +17,7 @@ from kvmha.policy.maintenance import update_run
 from kvmha.policy.maintenance.update_run import NodeUpdate, UpdateRun
 from kvmha.policy.migration_preflight import SchedulerPlacement
 from kvmha.resources.virtual_domain.migration import migration_parameters
-from kvmha.store import decision_journal
+from kvmha.store import decision_reader
 from kvmha.tools.network import network_path
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon, crm_resource
 from tests.fakes import UNREACHABLE, FakeHost, FakeLibvirt
@@ -55,7 +56,7 @@ def libvirt(host, monkeypatch):
     """Return a libvirt that answers on no node."""
     fake = FakeLibvirt(host)
     fake.trouble[""] = UNREACHABLE
-    monkeypatch.setattr("kvmha.features.migration.context.Libvirt", lambda host, uri, left: fake)
+    monkeypatch.setattr("kvmha.actions.guest_config.guest_resource.Libvirt", lambda host, uri, left: fake)
     monkeypatch.setattr(
         "kvmha.features.migration.placement_check.predict_placement", lambda *_words: SchedulerPlacement()
     )
@@ -122,10 +123,10 @@ def test_a_target_is_named_in_either_way_and_once(host, capsys, verb):
 def test_a_preflight_asks_the_target_for_the_definition(host, monkeypatch, text, message):
     here = FakeLibvirt(host)
     there = FakeLibvirt(FakeHost())
-    monkeypatch.setattr("kvmha.features.migration.context.Libvirt", here)
+    monkeypatch.setattr("kvmha.actions.guest_config.guest_resource.Libvirt", here)
     there.host.files["/etc/web1.xml"] = FileNotFoundError(2, "") if text is None else text.encode()
     sight = MigrationContext(host)
-    guest = sight.guest("web1")
+    guest = GuestResource(sight, "web1")
     here.elsewhere[migration_parameters.peer_uri(guest, "n2")] = there
     found = preflight._definition_error(guest, "n2")
     assert found.startswith(message) if message else found == ""
@@ -217,7 +218,7 @@ def test_without_a_cluster_it_says_so(host, capsys):
 def test_what_a_preflight_found_is_written_down(host, libvirt, capsys):
     assert main(["preflight", "web1"], host) == 1
     assert "web1 to n2: cannot migrate" in capsys.readouterr().out
-    (entry,) = decision_journal.read_entries(host)
+    (entry,) = decision_reader.read_entries(host)
     assert (entry.kind, entry.subject, entry.guests) == ("preflight", "preflight web1 n2", ("web1",))
     assert main(["replay", entry.id], host) == 0
 
@@ -310,9 +311,9 @@ def test_a_dry_run_of_undrain_leaves_the_node_in_standby(host, capsys, monkeypat
 @pytest.mark.parametrize("words", [("migrate", "web1", "n2"), ("drain", "n1")])
 def test_a_dry_run_is_refused_alike_and_records_nothing(host, libvirt, words):
     assert main([*words, "--dry-run"], host) == 2
-    assert list(decision_journal.read_entries(host)) == []
+    assert list(decision_reader.read_entries(host)) == []
     assert main(list(words), host) == 2
-    assert list(decision_journal.read_entries(host)) != []
+    assert list(decision_reader.read_entries(host)) != []
 
 
 @pytest.mark.parametrize("words", [("migrate", "web1", "n2"), ("drain", "n1")])
@@ -330,7 +331,7 @@ def test_a_dry_run_prints_its_plan_as_json_and_records_no_prediction(host, libvi
     }  # fmt: skip
     for name, answer in answers.items():
         monkeypatch.setattr(FakeLibvirt, name, lambda *_words, a=answer, **_options: a, raising=False)
-    monkeypatch.setattr("kvmha.features.migration.context.Libvirt", libvirt)
+    monkeypatch.setattr("kvmha.actions.guest_config.guest_resource.Libvirt", libvirt)
     monkeypatch.setattr("kvmha.features.migration.context.MigrationContext.steal_percent", lambda _context, _node: None)
     libvirt.run_guest("web1", "3f1f9a52-0c1b-4b6f-9d3e-5f7c2f6b1a01")
     before = dict(host.files)

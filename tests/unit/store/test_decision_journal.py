@@ -16,7 +16,7 @@ from kvmha.policy.guests import start_checks
 from kvmha.policy.journal import decision_tags, decisions
 from kvmha.policy.placement import admission, hosts_and_guests
 from kvmha.policy.recovery import failover, whatif_answer
-from kvmha.store import decision_journal
+from kvmha.store import decision_journal, decision_reader
 from kvmha.store.files import DECISIONS
 from tests.fakes import FakeHost
 from tests.unit.policy.decision_records import find_records
@@ -55,7 +55,7 @@ def admitted(host: FakeHost, **more) -> str:
 
 def test_a_decision_is_read_back_whole_and_made_again():
     host = JournalHost()
-    entry = decision_journal.read_entry(host, admitted(host))
+    entry = decision_reader.read_entry(host, admitted(host))
     assert (entry.kind, entry.guests, entry.subject) == ("admission", ("a",), "migrate a n2")
     assert decisions.decode_value(entry.inputs["before"]) == THERE
     assert [each["fields"]["host"] for each in entry.alternatives] == ["n1", "n2"]
@@ -69,7 +69,7 @@ def test_another_answer_is_shown_by_its_place(capsys):
     changed = json.loads(host.read(path))
     changed["answer"]["fields"]["act"] = "refuse"
     host.write(path, json.dumps(changed))
-    assert decisions.repeat_decision(decision_journal.read_entry(host, name)).differences == (
+    assert decisions.repeat_decision(decision_reader.read_entry(host, name)).differences == (
         "answer.act: was 'refuse', is 'admit'",
     )
     assert main.main(["replay", name], host) == 1
@@ -131,7 +131,7 @@ def test_a_broken_entry_is_one_sentence_and_hides_no_other(text, capsys):
     host = JournalHost()
     good = admitted(host)
     host.write(f"{DECISIONS.path}/29990101T000000.000-aaaa.json", text)
-    assert [entry.id for entry in decision_journal.read_entries(host)] == [good]
+    assert [entry.id for entry in decision_reader.read_entries(host)] == [good]
     assert main.main(["replay", "2999"], host) == 2
     assert len(capsys.readouterr().err.splitlines()) == 1
 
@@ -195,9 +195,9 @@ def test_part_of_an_id_must_fit_one_only():
     admitted(host)
     admitted(host)
     with pytest.raises(UserError, match="2 decisions begin with"):
-        decision_journal.read_entry(host, "2023")
+        decision_reader.read_entry(host, "2023")
     with pytest.raises(UserError, match="no such decision"):
-        decision_journal.read_entry(host, "")
+        decision_reader.read_entry(host, "")
 
 
 def test_the_oldest_go_first(monkeypatch):
@@ -243,7 +243,7 @@ def test_a_decision_outlives_the_renaming_of_its_record(monkeypatch):
     monkeypatch.setattr(placement, "Renamed", placement.PlacementCluster, raising=False)
     monkeypatch.delattr(hosts_and_guests, "PlacementCluster")
     monkeypatch.setitem(decision_tags.PLACES, "placement-cluster", "placement:Renamed")
-    assert decisions.repeat_decision(decision_journal.read_entry(host, name)).is_same
+    assert decisions.repeat_decision(decision_reader.read_entry(host, name)).is_same
 
 
 def test_the_rules_of_every_kind_are_those_that_exist():
@@ -263,7 +263,7 @@ def test_a_refused_start_is_made_again():
     }
     found = start_checks.start_errors(**seen)
     assert len(found) == 2
-    entry = decision_journal.read_entry(
+    entry = decision_reader.read_entry(
         host, decision_journal.record(host, "start", seen, found, subject="start web1", summary=found[0])
     )
     assert decisions.repeat_decision(entry).is_same
@@ -296,7 +296,7 @@ def test_an_answer_to_a_what_if_is_made_again_without_the_scheduler():
     answer = whatif_answer.judge_events(**inputs)
     (fate,) = answer[0].fates
     assert (fate.how, fate.after) == (whatif_answer.STARTS, ("n2",))
-    entry = decision_journal.read_entry(
+    entry = decision_reader.read_entry(
         host, decision_journal.record(host, "whatif", inputs, answer, subject="what if kill n1", summary="")
     )
     assert decisions.repeat_decision(entry).is_same
@@ -309,7 +309,7 @@ def test_where_todays_code_answers_another_way_the_place_is_shown():
     other = whatif_answer.judge_events(
         (what_if(trouble=failover.FailureEvent(dead=("n1",), unfenceable=("n1",))),), bandwidth=100.0
     )
-    entry = decision_journal.read_entry(
+    entry = decision_reader.read_entry(
         host, decision_journal.record(host, "whatif", inputs, other, subject="what if kill n1", summary="")
     )
     found = decisions.repeat_decision(entry).differences
@@ -344,7 +344,7 @@ def test_whatever_is_decided_is_made_again(seed):
     )
     for kind, inputs in asked:
         answer = decisions.find_kind(kind).decider()(**inputs)
-        entry = decision_journal.read_entry(
+        entry = decision_reader.read_entry(
             host, decision_journal.record(host, kind, inputs, answer, subject=kind, summary="")
         )
         assert decisions.repeat_decision(entry) == decisions.Replay(is_same=True, answer=entry.answer)

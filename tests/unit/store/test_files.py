@@ -20,7 +20,7 @@ from kvmha.resources.drbd import peer_data_store
 from kvmha.resources.virtual_domain import started_domains
 from kvmha.resources.virtual_domain.migration import migration_checks, migration_history
 from kvmha.resources.virtual_domain.starting import node_memory
-from kvmha.store import decision_journal, files
+from kvmha.store import decision_reader, files
 from kvmha.store.row import TEXT
 from kvmha.tools.network import guest_ports
 from tests.fakes import FakeHost
@@ -29,7 +29,7 @@ from tests.unit.store import samples
 from tests.unit.store.sources import CHECKOUT, is_part, list_strings, read_modules
 
 READERS = {
-    "DECISIONS": lambda host: list(decision_journal.read_entries(host)),
+    "DECISIONS": lambda host: list(decision_reader.read_entries(host)),
     "DRILL_FAULT": node_fault.find_fault,
     "DRILL_RECORDS": drill_store.read_outcomes,
     "DRILL_RUNNER": lock.read_holder,

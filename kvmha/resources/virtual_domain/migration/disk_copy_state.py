@@ -95,11 +95,11 @@ def _find_copy_source(agent: VirtualDomain, resource: str) -> str:
     from kvmha.errors import UserError
     from kvmha.host import CommandError
     from kvmha.tools.pacemaker import cib
-    from kvmha.tools.pacemaker.cib import move_constraint
+    from kvmha.tools.pacemaker.cib import holds
 
     try:
         live = cib.query_document(agent.host, timeout=min(CIB_LIMIT, agent.time_left() * 0.3))
-        return move_constraint.find_copy_source(live.root, resource)
+        return holds.find_copy_source(live.root, resource)
     except (CommandError, UserError):
         # The target may have started it.
         return ""

@@ -19,6 +19,7 @@ from kvmha.storage import guest_user
 from kvmha.storage.disks import find_disks, find_drbd_minor, find_written_disks
 from kvmha.store.blocks import GENIDS
 from kvmha.tools.domain import error_policy
+from kvmha.tools.domain.genid import read_genid, with_genid
 from kvmha.tools.libvirt import qemu_conf
 from kvmha.tools.qemu import qemu_img
 
@@ -65,16 +66,15 @@ def _renew_genid(agent: VirtualDomain, xml: str) -> str:
     """Return a user's own definition with the id of its last restore. One that the cluster keeps has that already."""
     if "</genid>" not in xml or agent.param("definition"):
         return xml
-    from kvmha.tools.domain import moved_definition
     from kvmha.tools.pacemaker import crm_attribute
 
-    name = GENIDS.name_of(moved_definition.read_genid(xml).lower())
+    name = GENIDS.name_of(read_genid(xml).lower())
     try:
         genid = crm_attribute.read_property(agent.host, name, timeout=min(LIMIT, agent.time_left() / 4))
     except CommandError as error:
         agent.report.log(f"its <genid> may be outdated, as the cluster does not answer: {error}", warning=True)
         return xml
-    return moved_definition.with_genid(xml, genid) if genid else xml
+    return with_genid(xml, genid) if genid else xml
 
 
 def _avoid_native_io(agent: VirtualDomain, xml: str) -> str:

@@ -117,6 +117,17 @@ def find(root: Element, resource: str, *wanted: str) -> CibHold | None:
     return next((hold for hold in read(root, *wanted) if hold.resource == resource), None)
 
 
+def list_moved(root: Element) -> tuple[str, ...]:
+    """Return the resources that have the hold of a move or a restart."""
+    return tuple(sorted(hold.resource for hold in read(root, *kinds.MOVES)))
+
+
+def find_copy_source(root: Element, resource: str) -> str:
+    """Return the node to which the copy of its disks ties a guest; empty if there is none."""
+    hold = find(root, resource, kinds.DISK_COPY)
+    return hold.node if hold else ""
+
+
 def remove(root: Element, holds: Iterable[CibHold | None]) -> None:
     """Remove holds as they were read. One that has been written anew since has a living owner, and stays."""
     for constraint in _find_constraints(root, holds):

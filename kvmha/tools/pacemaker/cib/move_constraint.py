@@ -88,12 +88,6 @@ def tie_to_disks(root: Element, resource: str, source: str, *, until: int) -> No
     holds.add(root, CibHold(kind=DISK_COPY, resource=resource, node=source, stopped_until=until, note=note))
 
 
-def find_copy_source(root: Element, resource: str) -> str:
-    """Return the node of ``tie_to_disks``; empty if there is none."""
-    hold = holds.find(root, resource, DISK_COPY)
-    return hold.node if hold else ""
-
-
 def restart(root: Element, resource: str, node: str, *, until: int, banned_until: int = 0) -> None:
     """Have a resource run nowhere until one moment, if one is given, and prefer its node until another."""
     remove(root, resource)
@@ -185,11 +179,6 @@ def _find_migrate_to(resource: Element) -> Element | None:
     """Return the operation migrate_to of a resource; None where it has none of its own."""
     operations = [op for op in resource.iter("op") if op.get("name") == "migrate_to"]
     return operations[0] if operations else None
-
-
-def constrained_resources(root: Element) -> tuple[str, ...]:
-    """Return the resources that have the hold of a move or a restart."""
-    return tuple(sorted(hold.resource for hold in holds.read(root, *MOVES)))
 
 
 def find_running_node(root: Element, resource: str, nodes: tuple[str, ...]) -> str:

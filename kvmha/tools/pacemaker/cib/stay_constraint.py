@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.policy.cluster.holds import STAY, STAYS, TARGET
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
-from kvmha.tools.pacemaker.cib import editor, holds, move_constraint, node_status
+from kvmha.tools.pacemaker.cib import editor, holds, node_status
 
 if TYPE_CHECKING:
     from kvmha.tools.pacemaker.cib import Element
@@ -33,7 +33,7 @@ def keep_targets(before: Element, root: Element, *, now: float) -> None:
     if len(root.findall("configuration/nodes/node")) < 3:
         return
     # The command that moves a guest may also take the move back.
-    ordered = {*move_constraint.constrained_resources(before), *move_constraint.constrained_resources(root)}
+    ordered = {*holds.list_moved(before), *holds.list_moved(root)}
     kept = {hold.resource: hold.node for hold in holds.read(root, *STAYS)}
     for result in node_status.operation_results(root):
         guest = result.resource

@@ -9,7 +9,7 @@ from kvmha.errors import UserError
 from kvmha.policy.cluster.cluster_snapshot import FENCING, GUEST, ClusterSnapshot, Node, ReplicaScore, Resource
 from kvmha.policy.journal import decisions
 from kvmha.policy.placement import cluster_from_snapshot
-from kvmha.store import decision_journal
+from kvmha.store import decision_reader
 from tests.fakes import FakeHost
 
 FENCE = Resource(name="fence", agent="stonith:fence_ipmilan", kind=FENCING)
@@ -46,7 +46,7 @@ def judged(mocker):
             before="<b/>", after="<r/>", subject="cluster apply lab", is_overridden=is_overridden, is_dry_run=is_dry_run
         )
         objections = room_check.find_objections(host, change)
-        return objections, list(decision_journal.read_entries(host))
+        return objections, list(decision_reader.read_entries(host))
 
     return against
 

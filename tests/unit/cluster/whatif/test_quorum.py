@@ -10,7 +10,7 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.host import CommandMissing, Host
-from kvmha.store import decision_journal
+from kvmha.store import decision_reader
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.pacemaker import cib, crm_mon
 from tests.fakes import FakeHost
@@ -53,7 +53,7 @@ def test_the_parts_of_a_split_are_told_as_text_and_as_json(conf, capsys):
 def test_the_answer_is_written_down_and_made_again(conf, capsys):
     device = "  device {\n    model: net\n    votes: 1\n    net {\n      algorithm: ffsplit\n    }\n  }\n"
     main(["quorum", "--corosync-conf", conf(2, device), "--partition", "n1", "--qdevice-alive", "no"], Host())
-    (entry,) = decision_journal.read_entries(Host())
+    (entry,) = decision_reader.read_entries(Host())
     assert (entry.kind, entry.subject, entry.said) == ("quorum", "quorum of n1", "n1: no quorum")
     capsys.readouterr()
     assert main(["replay", entry.id], Host()) == 0

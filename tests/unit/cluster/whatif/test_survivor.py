@@ -7,7 +7,7 @@ import json
 import pytest
 
 from kvmha.cli.main import main
-from kvmha.store import decision_journal
+from kvmha.store import decision_reader
 from kvmha.tools.pacemaker import cib, crm_mon, crm_simulate
 from kvmha.tools.pacemaker.cib import fence_delay
 from tests.fakes import FakeHost
@@ -97,7 +97,7 @@ def test_what_happens_between_the_look_and_the_change_stops_it(event, capsys):
     host = scripted_node(iter((without_data, without_data.replace(*event))).__next__)
     assert survivor(host, "--apply") == 1
     assert "the cluster has changed meanwhile, and nothing was written" in capsys.readouterr().out
-    assert list(decision_journal.read_entries(host)) == []
+    assert list(decision_reader.read_entries(host)) == []
 
 
 def test_a_timer_without_a_cluster_is_silent(capsys):
@@ -127,4 +127,4 @@ def test_a_dry_run_writes_neither_the_delay_nor_the_journal(capsys):
     assert survivor(host, "--apply", "--dry-run", "--json") == 0
     result = json.loads(capsys.readouterr().out)
     assert (result["act"], result["written"], result["dry_run"]) == ("change", False, True)
-    assert list(decision_journal.read_entries(host)) == []
+    assert list(decision_reader.read_entries(host)) == []

@@ -7,7 +7,7 @@ import pytest
 from kvmha.cluster.downtime.drill_records import DrillSpec
 from kvmha.features.drill import revert
 from kvmha.nodes.access import NodeAccess
-from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.cib import holds
 from tests.unit.tools.pacemaker.test_orphaned_moves import ScriptedNode, with_move
 
 
@@ -23,4 +23,4 @@ from tests.unit.tools.pacemaker.test_orphaned_moves import ScriptedNode, with_mo
 def test_only_the_constraints_of_the_drill_s_guests_are_removed(monkeypatch, order, left):
     host = ScriptedNode(with_move("web1"), monkeypatch)
     revert.revert_fault(NodeAccess(host, "n1"), order)
-    assert move_constraint.constrained_resources(host.edited()) == left
+    assert holds.list_moved(host.edited()) == left

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.pacemaker_move import PacemakerMove
 from kvmha.tools.libvirt import Progress
@@ -53,7 +54,7 @@ class Answers:
         self.host.commands["crm_resource", "--wait", "--timeout=10s"] = ""
         self._cib = CIB
         mocker.patch(
-            "kvmha.features.migration.context.Libvirt",
+            "kvmha.actions.guest_config.guest_resource.Libvirt",
             lambda _host, uri, _left: self.here if ":///" in uri else self.there,
         )
         mocker.patch.object(cib, "apply_edit")
@@ -72,4 +73,4 @@ class Answers:
             libvirt.domain.return_value = reason and SimpleNamespace(is_active=True, seen=seen)
 
     def make_move(self, **options):
-        return PacemakerMove(self.context, self.context.guest("web1"), "n2", **options)
+        return PacemakerMove(self.context, GuestResource(self.context, "web1"), "n2", **options)

@@ -6,6 +6,7 @@ import json
 
 import pytest
 
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.errors import UserError
 from kvmha.features.migration import disk_copy, disks
 from kvmha.features.migration.disk_copy import DiskCopy, DiskCopyError
@@ -40,7 +41,7 @@ def answers(mocker):
 
 def make_copy(answers):
     plan = DiskCopyPlan(files=(DiskFile(path=PATH),), reasons=())
-    return DiskCopy(answers.context, answers.context.guest("web1"), "n2", plan, report=print)
+    return DiskCopy(answers.context, GuestResource(answers.context, "web1"), "n2", plan, report=print)
 
 
 def test_a_long_copy_keeps_the_guest_stopped(answers, monkeypatch):
@@ -93,12 +94,12 @@ def test_a_copy_that_is_under_way_is_left_alone_also_without_its_claim(answers):
 def test_a_target_that_cannot_be_asked_is_an_error(answers):
     answers.there.read_folder.side_effect = LibvirtUnreachable("is not reachable")
     with pytest.raises(UserError, match="web1: disks cannot be copied to n2"):
-        disks.gather_copy_view(answers.context, answers.context.guest("web1"), "n2")
+        disks.gather_copy_view(answers.context, GuestResource(answers.context, "web1"), "n2")
 
 
 def test_what_an_image_stands_on_is_seen(answers):
     answers.host.commands[qemu_img.info_argv(PATH, "raw")] = json.dumps({"backing-filename": "/disks/base.img"})
-    found = disks.gather_copy_view(answers.context, answers.context.guest("web1"), "n2")
+    found = disks.gather_copy_view(answers.context, GuestResource(answers.context, "web1"), "n2")
     assert found.files[0].backing == "/disks/base.img"
     assert found.files[0].owner == (0o600, 64055, 108)
 

@@ -12,7 +12,7 @@ from kvmha.policy import migration_convergence, migration_prediction, migration_
 from kvmha.policy.journal import decisions
 from kvmha.policy.migration import disk_copy_plan, drain_plan
 from kvmha.policy.migration.migration_devices import GuestDevice
-from kvmha.store import decision_journal
+from kvmha.store import decision_reader
 from tests.fakes import FakeHost
 
 GUEST = migration_preflight.MigratingGuest(
@@ -46,7 +46,7 @@ def host():
 
 
 def written(host):
-    (entry,) = decision_journal.read_entries(host)
+    (entry,) = decision_reader.read_entries(host)
     return entry
 
 

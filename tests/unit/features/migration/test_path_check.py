@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.features.migration import path_check
 from kvmha.host import CommandMissing
 from kvmha.ocf.spec import parse_params
@@ -36,7 +37,7 @@ def answers(monkeypatch, mocker):
 
 
 def look(answers, *, here="n1", is_let_in=True, measures=False, **params):
-    guest = answers.context.guest("web1")
+    guest = GuestResource(answers.context, "web1")
     known = {"config": "/etc/web1.xml", "migration_transport": "tcp"}
     guest._params, _errors = parse_params(PARAMS, {**known, **params})
     return path_check.gather_path(answers.host, guest, "n2", here=here, is_reachable=is_let_in, measures=measures)

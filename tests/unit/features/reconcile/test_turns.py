@@ -11,7 +11,8 @@ from kvmha.tools.libvirt import LibvirtError
 
 def test_a_guest_is_resumed_after_one_whose_libvirt_fails(mocker):
     guests = [mocker.Mock(), mocker.Mock()]
-    context = mocker.Mock(**{"guests_on.return_value": guests})
+    context = mocker.Mock()
+    mocker.patch.object(blocked_guests, "list_guests_on", return_value=guests)
     mocker.patch.object(blocked_guests, "_find_paused_process", return_value=7)
     mocker.patch.object(blocked_guests.consent, "may_act", return_value=True)
     mocker.patch.object(blocked_guests.state_file, "read", return_value={"pid": "7"})

@@ -9,7 +9,7 @@ import pytest
 from kvmha.host import CommandTimeout
 from kvmha.policy.journal import decisions
 from kvmha.resources.drbd import peer_data_store
-from kvmha.store import decision_journal
+from kvmha.store import decision_reader
 from kvmha.tools.qemu import qemu_img
 from tests.unit.resources.drbd.conftest import HELD_OPEN, NO_DATA, TWO_PRIMARIES
 
@@ -257,7 +257,7 @@ class TestPromote:
     def test_a_refusal_is_written_down_and_made_again(self, act, failover, host):
         failover.cluster["n2"] = "unclean"
         act("promote")
-        (entry,) = decision_journal.read_entries(host)
+        (entry,) = decision_reader.read_entries(host)
         assert (entry.kind, entry.subject, entry.guests) == ("promote", "promote r0", ("drbd-r0",))
         assert entry.said == "not promoted: n2 is not connected, and has not been fenced yet"
         assert decisions.repeat_decision(entry).is_same
@@ -265,7 +265,7 @@ class TestPromote:
     def test_what_drbd_refuses_is_no_decision_of_ours(self, act, drbd, host):
         drbd.refuses = NO_DATA
         assert act("promote") == 1
-        assert list(decision_journal.read_entries(host)) == []
+        assert list(decision_reader.read_entries(host)) == []
 
     def test_without_a_cluster_a_peer_that_is_away_may_be_running(self, act, failover, reasons):
         failover.cluster = None

@@ -10,7 +10,7 @@ from kvmha.ocf.env import OcfEnv
 from kvmha.policy.journal import decisions
 from kvmha.resources.virtual_domain import VirtualDomain
 from kvmha.resources.virtual_domain.migration import migration_history, migration_totals
-from kvmha.store import decision_journal
+from kvmha.store import decision_reader
 from kvmha.tools.libvirt import LibvirtError, Progress
 from kvmha.tools.libvirt.migration import parse_progress
 from tests.fakes import HANGS, REFUSES, FakeHost, FakeLibvirt
@@ -67,7 +67,7 @@ def test_a_guest_that_writes_too_fast_gets_its_whole_pause_and_not_more_and_stay
         "left, 300 MiB/s written and 100 MiB/s sent"
     )
     # What cannot be taken back is in the journal, whole; a longer pause is not.
-    (entry,) = decision_journal.read_entries(host)
+    (entry,) = decision_reader.read_entries(host)
     assert (entry.kind, entry.subject, entry.guests) == ("push", "migrate web1 n2", ("web1",))
     assert entry.said.startswith("abort: it had not finished after 100 s")
     assert decisions.repeat_decision(entry).is_same
@@ -89,7 +89,7 @@ def test_where_post_copy_is_allowed_such_a_guest_goes_over(host, libvirt, target
     assert move(host, migration_mode="hybrid") == codes.SUCCESS
     assert (libvirt.calls.count("start_post_copy"), "abort_job" in libvirt.calls) == (1, False)
     assert [guest.state for guest in target.guests] == ["running"]
-    assert [entry.said.partition(":")[0] for entry in decision_journal.read_entries(host)] == ["post-copy"]
+    assert [entry.said.partition(":")[0] for entry in decision_reader.read_entries(host)] == ["post-copy"]
 
 
 def test_a_guest_that_has_gone_over_is_not_called_back(host, libvirt, target, capfd):

@@ -15,7 +15,7 @@ from kvmha.resources.virtual_domain import VirtualDomain
 from kvmha.resources.virtual_domain.definition import Definition
 from kvmha.resources.virtual_domain.starting import start_checks
 from kvmha.resources.virtual_domain.starting.peer_check import FRESH_S, query_cluster, query_peers
-from kvmha.store import decision_journal
+from kvmha.store import decision_reader
 from kvmha.store.files import RESERVED_MEMORY
 from kvmha.tools import drbd
 from kvmha.tools.domain import parse_identity
@@ -589,7 +589,7 @@ def test_the_peers_come_first_among_several_reasons(host, peers):
 
 def test_a_refusal_is_written_down_and_made_again(host):
     reason = refusal(host, domain(disk(IMAGE)))
-    (entry,) = decision_journal.read_entries(host)
+    (entry,) = decision_reader.read_entries(host)
     assert entry.said == f"not started: {reason}"
     assert entry.guests == ("web1",)
     assert decisions.repeat_decision(entry).is_same
@@ -598,4 +598,4 @@ def test_a_refusal_is_written_down_and_made_again(host):
 def test_a_start_that_nothing_speaks_against_is_not_written_down(host):
     host.files[IMAGE] = b"x"
     assert refusal(host, domain(disk(IMAGE))) is None
-    assert list(decision_journal.read_entries(host)) == []
+    assert list(decision_reader.read_entries(host)) == []

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.tools.pacemaker import cib, crm_mon
-from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.cib import holds, move_constraint
 from kvmha.tools.pacemaker.orphaned_moves import remove_orphaned_moves
 from tests.fakes import FakeHost
 
@@ -59,7 +59,7 @@ def test_the_constraint_of_a_killed_move_goes_and_an_administrator_s_stays(monke
     host = ScriptedNode(with_move("web1", allow_migrate="true", on_fail="block"), monkeypatch)
     remove_orphaned_moves(host, guests, timeout=300)
     root = host.edited()
-    assert move_constraint.constrained_resources(root) == ()
+    assert holds.list_moved(root) == ()
     assert "on-fail" not in cib.format_tree(root)
     assert "cli-ban-web1-on-n3" in cib.format_tree(root)
     first = host.told[0]

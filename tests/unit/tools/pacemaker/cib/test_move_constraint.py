@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import move_constraint
+from kvmha.tools.pacemaker.cib import holds, move_constraint
 
 NOON = 1_800_000_000
 CIB = """\
@@ -38,7 +38,7 @@ def test_after_a_move_the_configuration_is_what_it_was(meta, op, settings):
     tree = root(meta, op)
     before = text(tree)
     move_constraint.add(tree, "web1", "n2", until=NOON, settings=settings)
-    assert move_constraint.constrained_resources(tree) == ("web1",)
+    assert holds.list_moved(tree) == ("web1",)
     move_constraint.remove(tree, "web1")
     assert text(tree) == before
 
@@ -71,7 +71,7 @@ def test_a_guest_that_a_node_holds_is_kept_from_it_until_it_has_gone():
     scores = [(rule.get("score"), rule[0].get("value")) for rule in (to, away)]
     assert scores == [("INFINITY", "n2"), ("-INFINITY", "n1")]
     assert away[1].get("end") == "2027-01-15 08:00:00Z"
-    assert move_constraint.find_copy_source(tree, "web1") == ""
+    assert holds.find_copy_source(tree, "web1") == ""
     move_constraint.remove(tree, "web1")
     assert text(tree) == before
 
@@ -116,12 +116,12 @@ def test_a_guest_that_was_held_has_its_settings_back_whoever_ends_that(meta):
     before = text(tree)
     for _ in range(2):
         move_constraint.tie_to_disks(tree, "web1", "n1", until=NOON)
-    assert move_constraint.constrained_resources(tree) == ("web1",)
+    assert holds.list_moved(tree) == ("web1",)
     move_constraint.add(
         tree, "web1", "n2", until=NOON, settings=move_constraint.MigrationSettings(allow_migrate="false")
     )
     assert len(tree.findall(".//rsc_location/rule")) == 1
-    assert move_constraint.find_copy_source(tree, "web1") == "", "it is asked to go, not held"
+    assert holds.find_copy_source(tree, "web1") == "", "it is asked to go, not held"
     move_constraint.remove(tree, "web1")
     assert text(tree) == before
 
@@ -129,7 +129,7 @@ def test_a_guest_that_was_held_has_its_settings_back_whoever_ends_that(meta):
 def test_a_guest_that_is_held_runs_nowhere_for_a_time_and_on_no_other_node_until_that_is_withdrawn():
     tree = root()
     move_constraint.tie_to_disks(tree, "web1", "n1", until=NOON)
-    assert (move_constraint.find_copy_source(tree, "web1"), move_constraint.find_copy_source(tree, "web2")) == (
+    assert (holds.find_copy_source(tree, "web1"), holds.find_copy_source(tree, "web2")) == (
         "n1",
         "",
     )
@@ -168,7 +168,7 @@ def test_what_an_older_version_left_is_known_and_undone(kind, holder):
     tree.find("configuration/constraints").append(
         cib.parse_tree(OLDER.format(LEFT_BY_OLDER[kind])).find(".//rsc_location")
     )
-    assert (move_constraint.constrained_resources(tree), move_constraint.find_copy_source(tree, "web1")) == (
+    assert (holds.list_moved(tree), holds.find_copy_source(tree, "web1")) == (
         ("web1",),
         holder,
     )
@@ -188,9 +188,9 @@ def test_a_constraint_has_one_rule_and_an_id_of_its_own():
     assert [len(each.findall("rule")) for each in locations] == [1, 1, 1, 1]
     ids = [each.get("id") for each in tree.iter("*") if each.get("id")]
     assert len(ids) == len(set(ids))
-    assert move_constraint.constrained_resources(tree) == ("web1", "web1-1")
+    assert holds.list_moved(tree) == ("web1", "web1-1")
     move_constraint.remove(tree, "web1")
-    assert (move_constraint.find_copy_source(tree, "web1"), move_constraint.find_copy_source(tree, "web1-1")) == (
+    assert (holds.find_copy_source(tree, "web1"), holds.find_copy_source(tree, "web1-1")) == (
         "",
         "n1",
     )
