@@ -1549,6 +1549,14 @@ add-undefines-in-split:
   tests:
     - sim/test_guards_of_guests.py::test_libvirt_keeps_a_definition_that_has_not_reached_the_other_nodes
 
+new-disk-in-split:
+  harm: a guest's new disks are made while only the losing part of a split has their records
+  file: actions/guest_config/pool_guest.py
+  text: 'safety.confirm_majority(self.host)'
+  instead: 'pass'
+  tests:
+    - sim/test_guards_of_guests.py::test_an_import_makes_no_disk_whose_record_has_not_reached_the_other_nodes
+
 create-disk-not-empty:
   harm: guest create overwrites a disk that has data
   file: features/guests/new_disk.py

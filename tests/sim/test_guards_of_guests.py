@@ -60,6 +60,15 @@ def test_a_source_that_is_written_during_its_import_is_not_added():
     assert "old1" not in list_guests(world)
 
 
+def test_an_import_makes_no_disk_whose_record_has_not_reached_the_other_nodes():
+    world = to_import()
+    with held(world, IMPORT, "cibadmin --patch") as command:
+        faults.inject(world, faults.CUT, world.nodes["n1"], command.command)
+    faults.end_all(world)
+    assert "has lost contact with a node" in command.done.err
+    assert not [line for _at, line in world.events if "qemu-img" in line], world.story()
+
+
 def test_libvirt_keeps_a_definition_that_has_not_reached_the_other_nodes():
     world = libvirts_guest()
     with held(world, "guest add old1", "cibadmin --patch") as command:

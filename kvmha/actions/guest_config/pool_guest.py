@@ -283,6 +283,10 @@ class PoolGuest:
         if is_changed and not self.is_filled:
             self.read_cluster()
             self.plan(self._requests)
+        self.reserve_planned()
+
+    def reserve_planned(self) -> None:
+        """Record the disks in the cluster before they are made."""
         self.disks = tuple(self.pools.reserve(disk) for disk in self.disks)
         # Without their records the disks would stay for ever.
         safety.confirm_majority(self.host)

@@ -102,8 +102,7 @@ class ImportedGuest(PoolGuest):
                 self.options.report(f"{self.name}: {disk.name} is deleted: {self._describe_useless(disk)}")
                 self.pools.delete(disk)
             self.read_cluster()
-        self.disks = tuple(self.pools.reserve(disk) for disk in self.disks)
-        self.report_disks()
+        self.reserve_planned()
 
     def _describe_useless(self, disk: PoolDisk) -> str:
         if self._read_step(disk) == CONVERTING:
