@@ -20,7 +20,6 @@ from kvmha.lab import (
     leftovers,
     mains,
     network,
-    node_logs,
     nodes,
     overlay,
     power,
@@ -324,10 +323,6 @@ class Lab:
             command_lines = [self.host.cmdline(pid) for pid in nodes.processes_in_network(self.host, node)]
         identities = (qemu_process.parse_cmdline(cmdline) for cmdline in command_lines)
         return {identity.uuid for identity in identities if identity is not None}
-
-    def collect_logs(self, folder: str) -> None:
-        """Copy journals, logs and the cluster's own view of all nodes, the dead ones too, into a folder."""
-        node_logs.collect_logs(self.host, self, folder)
 
     # -------------------------------------------------------------- breaking
 

@@ -327,19 +327,6 @@ def qemu_processes(host: Host, plan: LabPlan, node: NodePlan) -> list[tuple[str,
     return [tuple(line.split("\0")[:-1]) for line in done.out.splitlines()] if done.rc == 0 else []
 
 
-def copy_out(host: Host, node: NodePlan, paths: tuple[str, ...], folder: str) -> None:
-    """Copy folders that a node has written, and that have reached its disk, whether it has power or not.
-
-    ``paths`` begin at the root of the node, and go below ``folder``; what is not there is left out.
-    """
-    for path in paths:
-        target = os.path.dirname(f"{folder}{path}")
-        os.makedirs(target, exist_ok=True)
-        # debugfs(8) reads a file system that is mounted elsewhere; what was not written yet it does not see.
-        argv = ("debugfs", "-R", f'rdump "/upper{path}" "{target}"', f"{node.folder}/disk.img")
-        host.run(*argv, timeout=60.0, ok=None)
-
-
 def _make_disks(host: Host, node: NodePlan) -> None:
     """Make a node's two disks unless they are there: sparse files, the first with an empty file system."""
     disk = f"{node.folder}/disk.img"

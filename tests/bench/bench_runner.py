@@ -12,6 +12,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.lab.lab import Lab, load_plan
 from kvmha.lab.plan import make_plan
+from tests.lab.node_logs import collect_logs
 
 if TYPE_CHECKING:
     import argparse
@@ -53,7 +54,7 @@ def bench_lab(args: argparse.Namespace, host: Host, *, nodes: int) -> Iterator[L
         yield lab
         is_over = True
     except BaseException:
-        lab.collect_logs("build/bench")
+        collect_logs(lab, "build/bench")
         raise
     finally:
         # A lab that was there before, and that this run could do nothing with, is its owner's to remove.

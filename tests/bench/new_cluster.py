@@ -21,6 +21,7 @@ from kvmha.lab.plan import HACLUSTER_PASSWORD, LabError, make_plan
 from kvmha.record import Record, plain
 from tests.bench import bench_runner
 from tests.lab.cloud_image import ensure_cloud_image
+from tests.lab.node_logs import collect_logs
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -164,7 +165,7 @@ def _bare_lab(args: argparse.Namespace, host: Host, image: str) -> Iterator[Lab]
         host.run("cp", *kvmha_package.with_agents(kvmha_package.find_package(None)), f"{home}/", timeout=10.0)
         yield lab
     except BaseException:
-        lab.collect_logs("build/bench")
+        collect_logs(lab, "build/bench")
         raise
     finally:
         if not args.keep:

@@ -18,6 +18,7 @@ from kvmha.lab.plan import LabError
 from kvmha.record import Record
 from kvmha.tools.systemd import cluster_log
 from tests.bench.speed import Aim, median
+from tests.lab.node_logs import collect_logs
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -167,7 +168,7 @@ def measure(
     except (LabError, CommandError) as error:
         if not any(found.values()):
             raise
-        lab.collect_logs("build/bench")
+        collect_logs(lab, "build/bench")
         say(f"promotion: broken off: {error}")
     finally:
         if put_back:

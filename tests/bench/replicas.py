@@ -14,6 +14,7 @@ from tests.bench.case import Outcome
 from tests.bench.replica_promotion import Promotion, Way
 from tests.bench.replica_speed import REPLICA_SIDES
 from tests.bench.speed import Speed
+from tests.lab.node_logs import collect_logs
 
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -50,7 +51,7 @@ def measure(
             found = Replicas(speed=speed, cases=cases)
         return found.replace(promotions=_promotions(host, lab, runs, say, ways, keep)) if ways else found
     except BaseException:
-        lab.collect_logs("build/bench")
+        collect_logs(lab, "build/bench")
         raise
     finally:
         if not keep:
@@ -64,7 +65,7 @@ def _promotions(host: Host, lab: Lab, runs: int, say: Say, ways: tuple[Way, ...]
         lab.up(_quiet)
         return replica_promotion.measure(host, lab, runs, say, ways=ways, put_back=keep)
     except (LabError, CommandError) as error:
-        lab.collect_logs("build/bench")
+        collect_logs(lab, "build/bench")
         say(f"promotion: could not be measured: {error}")
         return ()
 

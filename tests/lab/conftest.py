@@ -20,6 +20,7 @@ from kvmha.tools.pacemaker import cib, crm_mon
 from tests.lab import invariants, lab_state, stories
 from tests.lab.guest_migration import census, unmanaged
 from tests.lab.judge import JUDGE
+from tests.lab.node_logs import collect_logs
 from tests.lab.story_lab import LONG_TOKEN_MS, PATIENCE, StoryLab, query_at_rest
 
 __all__ = ["census", "unmanaged"]
@@ -54,7 +55,7 @@ def pytest_runtest_makereport(item):
     lab = item.session.stash.get(LAB, None)
     if report.failed and lab is not None:
         folder = f"{item.config.rootpath}/build/lab/{re.sub(r'[^A-Za-z0-9._-]+', '-', item.name)}"
-        lab.collect_logs(folder)
+        collect_logs(lab, folder)
         report.sections.append(("logs of all nodes", folder))
 
 

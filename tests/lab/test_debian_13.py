@@ -13,6 +13,7 @@ from kvmha.lab.plan import make_plan
 from tests.foreign_guests import CONF, qemu_img, write_raw
 from tests.lab.conftest import Cluster
 from tests.lab.new_guests import FOLDER, QUICK, kvmha, pool  # noqa: F401
+from tests.lab.node_logs import collect_logs
 from tests.lab.small_guests import BOOT_SECTOR
 from tests.lab.story_lab import StoryLab
 from tests.lab.test_contract_in_node import NEEDED, PYTEST_ARGV, TIMEOUT_S, copy_into, skipped
@@ -36,7 +37,7 @@ def trixie():
         lab.up(lambda _phase, _text: None)
         yield lab
     finally:
-        lab.collect_logs("build/lab/debian-13")
+        collect_logs(lab, "build/lab/debian-13")
         lab.down()
 
 

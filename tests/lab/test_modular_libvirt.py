@@ -11,6 +11,7 @@ from kvmha.lab import image, kvmha_package
 from kvmha.lab.plan import make_plan
 from tests.lab import modular_libvirt
 from tests.lab.conftest import Cluster
+from tests.lab.node_logs import collect_logs
 from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab
 from tests.lab.test_node_shutdown import check_reboot
 
@@ -42,7 +43,7 @@ def modular():
         lab.up(quiet)
         yield Cluster(lab, host)
     finally:
-        lab.collect_logs("build/lab/modular-libvirt")
+        collect_logs(lab, "build/lab/modular-libvirt")
         lab.down()
 
 

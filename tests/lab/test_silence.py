@@ -17,6 +17,7 @@ from kvmha.tools.pacemaker import cib, first_cib
 from kvmha.tools.pacemaker.cib import stale_history
 from tests.lab import invariants
 from tests.lab.conftest import Cluster
+from tests.lab.node_logs import collect_logs
 from tests.lab.story_lab import LONG_TOKEN_MS, StoryLab
 from tests.lab.test_migrate_and_drain import INTERRUPTED
 from tests.sim.tools.elections import keep_remembered
@@ -40,7 +41,7 @@ def two_nodes():
         lab.up(lambda _phase, _text: None)
         yield Cluster(lab, lab.host)
     finally:
-        lab.collect_logs(f"build/lab/silence-{SUITE}")
+        collect_logs(lab, f"build/lab/silence-{SUITE}")
         lab.down()
 
 

@@ -10,6 +10,7 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab.plan import make_plan
 from tests.lab.conftest import Cluster
+from tests.lab.node_logs import collect_logs
 from tests.lab.story_lab import StoryLab
 
 MINUTES = float(os.environ.get("KVMHA_SOAK_MINUTES", "30"))
@@ -78,7 +79,7 @@ def cluster():
         lab.up(lambda _phase, _text: None)
         yield Cluster(lab, lab.host)
     finally:
-        lab.collect_logs("build/lab/soak")
+        collect_logs(lab, "build/lab/soak")
         lab.down()
 
 

@@ -17,6 +17,7 @@ from kvmha.lab import image, uml
 from kvmha.lab.plan import DISK, DISKLESS, UML, VAGRANT, make_plan
 from tests.lab.drbd.idle_pair import IdlePair, give_linux, make_idle
 from tests.lab.drbd.pair import GUEST, NFS_GUEST, Pair
+from tests.lab.node_logs import collect_logs
 from tests.lab.story_lab import StoryLab
 
 KERNEL = os.environ.get("KVMHA_TEST_KERNEL", "uml")
@@ -74,7 +75,7 @@ def pytest_runtest_makereport(item):
     lab = item.session.stash.get(LAB, None)
     if report.failed and lab is not None:
         folder = f"{item.config.rootpath}/build/lab/{re.sub(r'[^A-Za-z0-9._-]+', '-', item.name)}"
-        lab.collect_logs(folder)
+        collect_logs(lab, folder)
         report.sections.append(("logs of all nodes", "\n".join((folder, *find_alarms(folder)))))
 
 

@@ -67,14 +67,12 @@ class Stage:
     def restore(self):
         self.is_put_back = True
 
-    def collect_logs(self, _folder):
-        pass
-
 
 def test_a_setup_that_cannot_be_measured_keeps_nothing_from_those_before_it(monkeypatch):
     stage = Stage()
     said = []
     monkeypatch.setattr(replica_promotion, "ReplicaCluster", lambda *_given: stage)
+    monkeypatch.setattr(replica_promotion, "collect_logs", lambda _lab, _folder: None)
     (only,) = replica_promotion.measure(None, stage, 2, said.append, put_back=True)
     assert (only.way, len(only.cuts), stage.is_put_back) == (SHELL, 2, True)
     assert said[-1] == "promotion: broken off: ours: the pair is well: not within 300 s"
@@ -83,6 +81,7 @@ def test_a_setup_that_cannot_be_measured_keeps_nothing_from_those_before_it(monk
 def test_where_nothing_could_be_measured_the_reason_is_told(monkeypatch):
     stage = Stage(well=())
     monkeypatch.setattr(replica_promotion, "ReplicaCluster", lambda *_given: stage)
+    monkeypatch.setattr(replica_promotion, "collect_logs", lambda _lab, _folder: None)
     with pytest.raises(LabError, match="not within 300 s"):
         replica_promotion.measure(None, stage, 2, print)
 

@@ -4,17 +4,13 @@ from __future__ import annotations
 
 import os
 import shutil
-from typing import TYPE_CHECKING
 
 from kvmha.host import CommandError, Host
-from kvmha.lab import uml
 from kvmha.lab.image import isolated_argv
+from kvmha.lab.lab import Lab
 from kvmha.lab.node_base import read_node_base
 from kvmha.lab.plan import CONTAINER, VAGRANT, LabError, NodePlan
 from kvmha.tools.pacemaker import crm_mon
-
-if TYPE_CHECKING:
-    from kvmha.lab.lab import Lab
 
 # A node's journal lies in its own folder, whether it has power or not. It is read by the journalctl of the image, since
 # that of the machine may be older than the journal.
@@ -47,8 +43,9 @@ LAB_FILES = ("vagrant.log", "libvirt.log", "outlets.log")
 """Of the lab's folder: who made virtual machines, who runs them, and what the power strips have switched."""
 
 
-def collect_logs(host: Host, lab: Lab, folder: str) -> None:
+def collect_logs(lab: Lab, folder: str) -> None:
     """Copy journals, logs and the cluster's view of all nodes into ``folder``, which is made, and emptied before."""
+    host = lab.host
     shutil.rmtree(folder, ignore_errors=True)
     os.makedirs(folder)
     for name in LAB_FILES:
@@ -82,8 +79,21 @@ def _copy_node_files(host: Host, lab: Lab, node: NodePlan) -> str:
     if lab.leader(node.name) is not None:
         # What it has not written yet is in its own memory.
         _run_or_explain(lab, node, ("sync",))
-    uml.copy_out(host, node, ("/var/log", "/etc/corosync", "/var/lib/pacemaker/cib", "/root"), folder)
+    _copy_out(host, node, ("/var/log", "/etc/corosync", "/var/lib/pacemaker/cib", "/root"), folder)
     return folder
+
+
+def _copy_out(host: Host, node: NodePlan, paths: tuple[str, ...], folder: str) -> None:
+    """Copy folders that a node has written, and that have reached its disk, whether it has power or not.
+
+    ``paths`` begin at the root of the node, and go below ``folder``; what is not there is left out.
+    """
+    for path in paths:
+        target = os.path.dirname(f"{folder}{path}")
+        os.makedirs(target, exist_ok=True)
+        # debugfs(8) reads a file system that is mounted elsewhere; what was not written yet it does not see.
+        argv = ("debugfs", "-R", f'rdump "/upper{path}" "{target}"', f"{node.folder}/disk.img")
+        host.run(*argv, timeout=60.0, ok=None)
 
 
 def _fetch_files(lab: Lab, node: NodePlan, folder: str) -> None:
