@@ -16,19 +16,16 @@ NODE = "NODE"
 GUEST = "GUEST"
 CLUSTER = "CLUSTER"
 
-FENCED = "fenced"
-UNDISTURBED = "undisturbed"
-RESTARTED = "restarted"
-MOVED = "moved"
-# What a drill should lead to: the node is fenced and its guests run elsewhere; nobody notices; the guest restarts;
-# guests move and return; nodes go and come back in good order; nobody has quorum until it is over; nobody notices, or
-# the
-# node is fenced; the guest keeps running, or restarts; guests keep running, where they are or after a migration.
-LEFT = "left"
-PARTED = "parted"
-ENDURED = "endured"
-KEPT = "kept"
-SURVIVED = "survived"
+# What a drill should lead to.
+FENCED = "fenced"  # the node is fenced, and its guests run elsewhere
+UNDISTURBED = "undisturbed"  # nobody notices
+RESTARTED = "restarted"  # the guest restarts
+MOVED = "moved"  # guests move and return
+LEFT = "left"  # nodes go and come back in good order
+PARTED = "parted"  # nobody has quorum until it is over
+ENDURED = "endured"  # nobody notices, or the node is fenced
+KEPT = "kept"  # the guest keeps running, or restarts
+SURVIVED = "survived"  # guests keep running, where they are or after a migration
 
 # How a drill is made: nodes do it to themselves, by a fault of its name; by the fence device; by commands of ours.
 AT_NODE = "at-node"
@@ -269,5 +266,4 @@ class Outcome(Record):
     @property
     def recovery_s(self) -> float | None:
         """The longest recovery of any guest or address; None where nobody was away."""
-        times = [recovery.took for recovery in self.recoveries if recovery.took is not None]
-        return max(times) if times else None
+        return max((recovery.took for recovery in self.recoveries if recovery.took is not None), default=None)

@@ -6,12 +6,13 @@ record without a runner tells what to revert.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import contextlib
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, Literal
 
 from kvmha.cluster.downtime.drill_records import DrillSpec, Outcome
 from kvmha.errors import UserError
-from kvmha.host import Host, dates, system_log
+from kvmha.host import Host, dates, read_or_empty, system_log
 from kvmha.nodes import lock
 from kvmha.record import plain
 from kvmha.remedy import about, advise
@@ -39,7 +40,6 @@ REPORT_SUFFIXES = ("html", "xml", "log", JOURNALS)
 
 def new_id(host: Host, drill: str) -> str:
     """Return a name that sorts by time."""
-
     return f"{dates.format_utc(host.wall_clock(), dates.STAMP)}-{drill}"
 
 
@@ -66,13 +66,9 @@ def log_event(drill_id: str, spec: DrillSpec, text: str) -> None:
 
 def record_outcome(host: Host, outcome: Outcome) -> None:
     """Record a drill's outcome, and remove the oldest records. One that was not reverted stays unfinished."""
-    unfinished_records = [record for record in find_unfinished(host) if record["id"] == outcome.id]
-    values = {
-        **(unfinished_records[0] if unfinished_records else {"state": OVER}),
-        "id": outcome.id,
-        "order": plain(outcome.order),
-    }
-    DRILL_RECORDS.entry(outcome.id).write(host, {**values, "outcome": outcome})
+    known = next((record for record in find_unfinished(host) if record["id"] == outcome.id), {"state": OVER})
+    values = {**known, "id": outcome.id, "order": plain(outcome.order), "outcome": outcome}
+    DRILL_RECORDS.entry(outcome.id).write(host, values)
     DRILL_RECORDS.prune(host, *(f".{suffix}" for suffix in REPORT_SUFFIXES))
 
 
@@ -112,11 +108,7 @@ def find_runner(host: Host) -> tuple[int, str]:
         return 0, ""
     if lock.is_update(host, pid):
         return pid, lock.UPDATE
-    for name in list_ids(host)[-1:]:
-        try:
-            record = read_record(host, name)
-        except UserError:
-            continue
+    for name, record in _read_records(host, list_ids(host)[-1:]):
         if record.get("pid") == pid and record.get("state") != OVER:
             return pid, name
     return pid, ""
@@ -130,15 +122,14 @@ def write_reports(host: Host, drill_id: str, texts: Mapping[str, str]) -> None:
 
 def find_unfinished(host: Host) -> list[dict[str, Any]]:
     """Return the records of drills whose fault may not be reverted, the oldest first."""
-    records = []
-    for name in list_ids(host):
-        try:
-            record = read_record(host, name)
-        except UserError:
-            continue
-        if record.get("state") in UNFINISHED:
-            records.append(record)
-    return records
+    return [record for _name, record in _read_records(host, list_ids(host)) if record.get("state") in UNFINISHED]
+
+
+def _read_records(host: Host, ids: Iterable[str]) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the ids and the files of those drills that can be read."""
+    for name in ids:
+        with contextlib.suppress(UserError):
+            yield name, read_record(host, name)
 
 
 def read_outcome(host: Host, drill_id: str) -> Outcome:
@@ -151,20 +142,15 @@ def read_outcome(host: Host, drill_id: str) -> Outcome:
 
 def read_journals(host: Host, drill_id: str) -> str:
     """Return the nodes' journals of a drill; empty if they were not kept."""
-    try:
-        return host.read(file_path(drill_id, JOURNALS))
-    except OSError:
-        return ""
+    return read_or_empty(host, file_path(drill_id, JOURNALS))
 
 
 def read_outcomes(host: Host) -> list[Outcome]:
     """Return the outcomes of all finished drills, the oldest first."""
     results = []
     for name in list_ids(host):
-        try:
+        with contextlib.suppress(UserError):
             results.append(read_outcome(host, name))
-        except UserError:
-            continue
     return results
 
 

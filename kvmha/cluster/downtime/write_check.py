@@ -69,7 +69,7 @@ def make_record(number: int, mark: str) -> bytes:
 
 
 class Writer:
-    """Writes to one service until it is told to stop. ``word`` marks the records of this drill."""
+    """Writes to one service until it is told to stop. ``mark`` is the word in the records of this drill."""
 
     def __init__(self, service: WriteService, mark: str) -> None:
         self.service = service
@@ -105,9 +105,7 @@ class Writer:
             return result
         for _ in Host().poll(timeout_s, 0.5):
             try:
-                return WriteResult(
-                    name=result.name, acknowledged=count, lost=_find_lost(self.service, count, self.mark)
-                )
+                return result.replace(lost=_find_lost(self.service, count, self.mark), message="")
             except (OSError, ValueError, http.client.HTTPException) as error:
                 result = result.replace(message=f"cannot read them back: {str(error) or type(error).__name__}")
         return result

@@ -393,14 +393,8 @@ def find_phases(evidence: Evidence, recoveries: Sequence[Recovery], faults: Sequ
     if fencing is None or fault is None:
         return {}
     lost_at = find_loss(evidence.entries, fencing.subject, fencing.at)
-    asked_at = next(
-        (
-            entry.at
-            for entry in evidence.entries
-            if entry.kind == cluster_log.FENCING_ASKED and entry.subject == fencing.subject and entry.at >= fault.at
-        ),
-        None,
-    )
+    requests = (each for each in evidence.entries if each.kind == cluster_log.FENCING_ASKED and each.at >= fault.at)
+    asked_at = next((each.at for each in requests if each.subject == fencing.subject), None)
     if lost_at is None or asked_at is None:
         return {}
     ends = [fault.at + recovery.started for recovery in recoveries if recovery.started is not None]

@@ -69,11 +69,6 @@ class Incident(Record):
     """The nodes that have the report."""
 
 
-def parse_incident(text: str) -> Incident:
-    """Return a report from its JSON; fields of a later version are ignored. Raises ValueError."""
-    return INCIDENTS.parse(text, Incident, subject="the report of an incident")
-
-
 def write_incident(host: Host, incident: Incident, page: str) -> str:
     """Write a report, and remove the oldest ones; return the path of its page. Raises OSError if no folder takes it."""
     for folder in FOLDERS:

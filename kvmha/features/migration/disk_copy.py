@@ -16,6 +16,7 @@ from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.migration.context import MigrationContext
+from kvmha.features.migration.pacemaker_move import sum_timeouts_s
 from kvmha.host import CommandError, dates
 from kvmha.host.interruption import Interruptible
 from kvmha.policy.migration.disk_copy_plan import DiskCopyPlan, DiskFile
@@ -40,7 +41,6 @@ STALL_TIMEOUT_S = 120.0
 COPY_TIMEOUT_S = 7 * 24 * 3600.0
 REFRESH_TIMEOUT_S = 60.0
 POLL_INTERVAL_S = 1.0
-CLUSTER_DELAY_S = 60.0
 
 
 class DiskCopyError(Exception):
@@ -162,7 +162,7 @@ class DiskCopy:
 
     def _wait_for_stop(self) -> None:
         name = self.guest.name
-        timeout = self._timeout_s("stop")
+        timeout = sum_timeouts_s(self.context, self.guest, "stop")
         guest_watch.wait_until_stopped(self.host, name, timeout=timeout, on_poll=lambda _seen: self._extend_hold())
         if not self._is_guest_stopped():
             raise DiskCopyError(about(name, "the cluster has not stopped it, so its disks are not copied"))
@@ -241,7 +241,6 @@ class DiskCopy:
 
     def _rename_source_disks(self) -> None:
         """Rename the source's disks; read-only ones, which others may use too, keep their names."""
-
         timestamp = dates.format_utc(self.host.wall_clock(), "%Y%m%dT%H%M%SZ")
         paths = [file.path for file in self.files if not file.is_read_only]
         self._new_names = {path: f"{path}.moved-to-{self.target}-{timestamp}" for path in paths}
@@ -258,7 +257,7 @@ class DiskCopy:
         disk_copy_state.write(self.host, self.guest.name, self._state())
 
     def _state(self) -> DiskCopyState:
-        return disk_copy_state.DiskCopyState(
+        return DiskCopyState(
             source=self.source,
             target=self.target,
             pid=os.getpid(),
@@ -305,15 +304,11 @@ class DiskCopy:
         raise last_error
 
     def _wait_for_start(self) -> str:
-        start = guest_watch.wait_until_running(self.host, self.guest.name, timeout=self._timeout_s("start"))
+        timeout = sum_timeouts_s(self.context, self.guest, "start")
+        start = guest_watch.wait_until_running(self.host, self.guest.name, timeout=timeout)
         if start.node:
             return f"{self.guest.name}: started on {start.node} again"
         return f"{self.guest.name}: not running on {self.source} yet"
-
-    def _timeout_s(self, name: str) -> float:
-        operation = self.context.records.operation(self.guest.resource, name)
-        timeout_ms = cib.parse_timeout_ms(operation.timeout) if operation is not None else None
-        return (timeout_ms or 20_000) / 1000 + CLUSTER_DELAY_S
 
 
 def recover_disk_copy(context: MigrationContext, name: str, *, may_change: bool, report: Callable[[str], None]) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import os
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Collection, Iterator
 
 from kvmha import DRBD_MAJOR
 from kvmha.actions.guest_config.guest_resource import GuestResource
@@ -17,7 +17,6 @@ from kvmha.features.migration.context import MigrationContext
 from kvmha.host import CommandError, CommandTimeout, Host
 from kvmha.policy.cluster.cluster_snapshot import ReplicaScore
 from kvmha.policy.disks import disk_places
-from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.policy.migration import disk_copy_plan
 from kvmha.policy.migration.disk_copy_plan import DiskCopyContext, DiskCopyPlan, DiskFile
 from kvmha.policy.migration_preflight import DrbdDisk
@@ -67,27 +66,28 @@ def gather_copy_view(context: MigrationContext, guest: GuestResource, target: st
     """Return what the plan of a disk copy is made from. Raises UserError if one of the nodes cannot be queried."""
     xml, _state = guest.read_definition()
     is_here = context.here == guest.source
-    names_by_folder: dict[str, tuple[str, ...] | None] = {}
-    free: dict[str, int | None] = {}
     target_libvirt = guest.reusable_libvirt(target)
     config = str(guest.param("config"))
-    files = tuple(_gather_file(context, disk) for disk in _local_disks(context.host, xml)) if is_here else ()
+    files = tuple(_gather_file(context.host, disk) for disk in _local_disks(context.host, xml)) if is_here else ()
     try:
-        for folder in sorted({os.path.dirname(path) for path in (config, *(file.path for file in files))}):
-            room = target_libvirt.read_folder(folder)
-            names_by_folder[folder] = room.names if room is not None else None
-            free[folder] = room.free_bytes if room is not None else None
-        has_definition = _has_definition(guest, target_libvirt.persistent_domain, names_by_folder)
+        folders = sorted({os.path.dirname(path) for path in (config, *(file.path for file in files))})
+        rooms = {folder: target_libvirt.read_folder(folder) for folder in folders}
+        present = {(folder, name) for folder, room in rooms.items() if room is not None for name in room.names}
+        if guest.param("definition"):
+            has_definition = True
+        elif guest.param("domain"):
+            has_definition = target_libvirt.persistent_domain(guest.identity) is not None
+        else:
+            has_definition = os.path.split(config) in present
     except LibvirtError as error:
         raise UserError(about(guest.name, f"disks cannot be copied to {target}: {error}")) from None
-    files_with_target = tuple(file.replace(is_there=_is_on_target(file.path, names_by_folder)) for file in files)
     return DiskCopyContext(
         guest=guest.name,
         source=guest.source,
         target=target,
         is_on_source=is_here,
-        files=files_with_target,
-        free_bytes=free,
+        files=tuple(file.replace(is_there=os.path.split(file.path) in present) for file in files),
+        free_bytes={folder: room.free_bytes if room is not None else None for folder, room in rooms.items()},
         has_definition=has_definition,
     )
 
@@ -99,8 +99,7 @@ def _local_disks(host: Host, xml: str) -> Collection[Disk]:
     }.values()
 
 
-def _gather_file(context: MigrationContext, disk: Disk) -> DiskFile:
-    host = context.host
+def _gather_file(host: Host, disk: Disk) -> DiskFile:
     path = disk.path
     is_read_only = not disk.is_written
     try:
@@ -119,20 +118,6 @@ def _gather_file(context: MigrationContext, disk: Disk) -> DiskFile:
         is_read_only=is_read_only,
         backing=qemu_img.parse_backing(info),
     )
-
-
-def _is_on_target(path: str, names_by_folder: dict[str, tuple[str, ...] | None]) -> bool:
-    return os.path.basename(path) in (names_by_folder.get(os.path.dirname(path)) or ())
-
-
-def _has_definition(
-    guest: GuestResource, defined: Callable[[GuestIdentity], object], names_by_folder: dict[str, tuple[str, ...] | None]
-) -> bool:
-    if guest.param("definition"):
-        return True
-    if guest.param("domain"):
-        return defined(guest.identity) is not None
-    return _is_on_target(str(guest.param("config")), names_by_folder)
 
 
 def missing_files(context: MigrationContext, xml: str, target: str, *, except_for: Collection[str]) -> tuple[str, ...]:

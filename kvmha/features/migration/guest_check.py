@@ -50,16 +50,12 @@ def compare_performance(
     context: MigrationContext, move: PacemakerMove, before: guest_performance.PerformanceSample | None
 ) -> tuple[CheckResult, ...]:
     """Return the performance of a guest compared to that before; empty if it is not known."""
-    comparison = (
-        guest_performance.compare_performance(before, sample_performance(context, move.guest, move.target))
-        if before is not None
-        else None
-    )
-    return (
-        ()
-        if comparison is None
-        else (CheckResult(code="performance", is_well=not comparison.is_worse, message=comparison.said),)
-    )
+    if before is None:
+        return ()
+    comparison = guest_performance.compare_performance(before, sample_performance(context, move.guest, move.target))
+    if comparison is None:
+        return ()
+    return (CheckResult(code="performance", is_well=not comparison.is_worse, message=comparison.said),)
 
 
 def check_guest(context: MigrationContext, move: PacemakerMove) -> tuple[CheckResult, ...]:

@@ -101,11 +101,13 @@ def add_move_constraint(
 
 def _timeout_s(context: MigrationContext, guest: GuestResource, *, is_cold: bool) -> float:
     names = ("stop", "start") if is_cold else ("migrate_to", "migrate_from", "stop")
-    operations = [context.records.operation(guest.resource, name) for name in names]
-    timeouts_ms = [
-        cib.parse_timeout_ms(operation.timeout) if operation is not None else None for operation in operations
-    ]
-    return sum((timeout_ms or 20_000) / 1000 for timeout_ms in timeouts_ms) + CLUSTER_DELAY_S
+    return sum_timeouts_s(context, guest, *names)
+
+
+def sum_timeouts_s(context: MigrationContext, guest: GuestResource, *names: str) -> float:
+    """Return how long the cluster may take for these operations of a guest."""
+    operations = (context.records.operation(guest.resource, name) for name in names)
+    return sum(cib.operation_timeout_ms(each.timeout if each else "") / 1000 for each in operations) + CLUSTER_DELAY_S
 
 
 class PacemakerMove:

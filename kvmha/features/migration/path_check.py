@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+
 from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
@@ -29,7 +31,7 @@ def gather_path(
     address = _resolve_address(host, detour.find_address(host, name) or name)
     # Where no parameter names it, the move finds another way to a host that this node does not know.
     is_unknown_host = address is None and bool(migration_parameters.configured_memory_uri(guest, target))
-    device = _find_device(host, address)
+    device = _find_device(host, address) if address else ""
     mtu = cards.read_mtus().get(device) if device else None
     speed, speed_from = _find_speed(host, guest, target, device, measures=measures and is_reachable and is_source)
     problem, is_expired = _check_certificates(host) if guest.param("migration_tls") and is_source else ("", False)
@@ -53,26 +55,19 @@ def gather_path(
 
 def _resolve_address(host: Host, name: str) -> str | None:
     """Return the address of a name; None if it has none, or is this node's own."""
+    if not name:
+        return ""
     try:
-        address = (
-            network_path.parse_lookup(
-                host.run(*network_path.lookup_argv(name), timeout=network_path.LIMIT, ok=None).out
-            )
-            if name
-            else ""
-        )
+        done = host.run(*network_path.lookup_argv(name), timeout=network_path.LIMIT, ok=None)
     except CommandError:
         return ""
-    return address if not name or (address and not network_path.is_loopback(address)) else None
+    address = network_path.parse_lookup(done.out)
+    return address if address and not network_path.is_loopback(address) else None
 
 
-def _find_device(host: Host, address: str | None) -> str:
+def _find_device(host: Host, address: str) -> str:
     try:
-        return (
-            network_path.parse_route(host.run(*network_path.route_argv(address), timeout=network_path.LIMIT).out)
-            if address
-            else ""
-        )
+        return network_path.parse_route(host.run(*network_path.route_argv(address), timeout=network_path.LIMIT).out)
     except CommandError:
         return ""
 
@@ -88,12 +83,9 @@ def _find_speed(
     host: Host, guest: GuestResource, target: str, device: str, *, measures: bool
 ) -> tuple[float | None, str]:
     if measures:
-        try:
-            return guest.libvirt(
-                target
-            ).measure_path_mib_s(), "measured just now with libvirt's stream; QEMU's may be faster"
-        except LibvirtError:
-            pass
+        with contextlib.suppress(LibvirtError):
+            speed = guest.libvirt(target).measure_path_mib_s()
+            return speed, "measured just now with libvirt's stream; QEMU's may be faster"
     past = migration_history.read(host, guest.name)
     past_speed = migration_prediction.last_path_speed(past, guest.nodes[0], target, 0.0) if guest.nodes else 0.0
     if past_speed:

@@ -316,5 +316,5 @@ def _none_on_error(query: Callable[[], T]) -> T | None:
     """Return a query's answer, None if libvirt gives none: the decision then knows that it is not known."""
     try:
         return query()
-    except (LibvirtError, CommandError):
+    except CommandError:
         return None

@@ -79,16 +79,7 @@ class RestoredDefinition:
         self._report(document)
 
     def _plan(self) -> GuestChange:
-        store = self._store
-        return change.plan_update(
-            self._host,
-            store.live.document,
-            store.described,
-            self._guest,
-            self._kept,
-            source="the snapshot's definition",
-            author=self._options.author,
-        )
+        return self._store.plan_update(self._guest, self._kept, source="the snapshot's definition")
 
     def _report(self, document: Document) -> None:
         report = self._options.report

@@ -133,9 +133,7 @@ class SnapshotRecords:
         if lacking:
             for answer in self._query_peers(fetch).values():
                 if isinstance(answer, dict):
-                    records.update(
-                        {snapshot_id: record for snapshot_id, record in answer.items() if record is not None}
-                    )
+                    records.update({key: record for key, record in answer.items() if record is not None})
         return {snapshot_id: record for snapshot_id, record in records.items() if record is not None}
 
     def remove(self, snapshot_id: str) -> None:

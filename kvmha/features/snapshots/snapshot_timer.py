@@ -50,8 +50,8 @@ class SnapshotTimer:
         self.extended: list[str] = []
         self._has_grown: dict[str, bool] = {}
         self.problems: list[str] = []
-        # Something may be due that this run has left to the next one.
         self._rest = timer_rest.TimerRest(host, timer_rest.SNAPSHOT)
+        # Something may be due that this run has left to the next one.
         self._is_put_off = False
 
     def run(self) -> None:

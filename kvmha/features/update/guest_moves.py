@@ -134,16 +134,15 @@ class GuestMoves:
         pairs = [(name, old) for name in self.names_on(updated) for old in old_nodes]
         # Without a guest of its own, one of an old node comes and goes.
         pairs = pairs or [(name, old) for old in old_nodes for name in self.names_on(old)]
-        problems = []
+        errors_there = []
+        errors_back = []
         for name, old in pairs[:MAX_TRIALS]:
-            reason = self.migrate(name, updated)
-            if reason:
-                problems.append((f"{name}: cannot migrate from {old} to {updated}: {reason}", False))
-                continue
-            reason = self.migrate(name, old)
-            if not reason:
+            if reason := self.migrate(name, updated):
+                errors_there.append(f"{name}: cannot migrate from {old} to {updated}: {reason}")
+            elif reason := self.migrate(name, old):
+                errors_back.append(f"{name}: cannot migrate from {updated} to {old}: {reason}")
+            else:
                 return ""
-            problems.append((f"{name}: cannot migrate from {updated} to {old}: {reason}", True))
-        if problems and not any(is_way_back for _, is_way_back in problems):
-            raise UserError(problems[0][0])
-        return next((problem for problem, is_way_back in problems if is_way_back), "")
+        if errors_there and not errors_back:
+            raise UserError(errors_there[0])
+        return next(iter(errors_back), "")

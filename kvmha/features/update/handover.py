@@ -13,6 +13,7 @@ from kvmha.nodes import readiness
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.maintenance.update_run import RUNNING, STOPPED, UpdateRun
 from kvmha.remedy import about, advise, with_remedy
+from kvmha.tools.pacemaker.crm_mon import NodeStatus
 from kvmha.tools.systemd import systemctl
 
 UNIT = "kvmha-update"
@@ -32,18 +33,19 @@ def refuse_second_run(access: NodeAccess, last: UpdateRun | None) -> None:
 
     The caller has the lock of this node: of two that start at the same time, at least one sees the other.
     """
+    for node in _query_other_nodes(access):
+        answer = readiness.query_readiness(access, node.name)
+        if answer.drill:
+            raise UserError(about(node.name, f"{answer.drill} is run from there (wait for its end, or end it there)"))
+        if answer.why and last is not None and last.state == RUNNING and last.runner == node.name:
+            raise UserError(about(node.name, f"may still run the update, and cannot be asked: {answer.why}"))
+
+
+def _query_other_nodes(access: NodeAccess) -> list[NodeStatus]:
+    """Return those that are online, without guest nodes; none if no cluster runs here."""
     status = LiveCluster(access.host, timeout=TIMEOUT_S).find_status()
-    if status is not None:
-        for node in status.nodes:
-            if node.name == access.here or node.is_guest or not node.is_online:
-                continue
-            answer = readiness.query_readiness(access, node.name)
-            if answer.drill:
-                raise UserError(
-                    about(node.name, f"{answer.drill} is run from there (wait for its end, or end it there)")
-                )
-            if answer.why and last is not None and last.state == RUNNING and last.runner == node.name:
-                raise UserError(about(node.name, f"may still run the update, and cannot be asked: {answer.why}"))
+    nodes = status.nodes if status is not None else ()
+    return [node for node in nodes if node.name != access.here and node.is_online and not node.is_guest]
 
 
 def read_current_run(access: NodeAccess) -> UpdateRun | None:
@@ -70,22 +72,17 @@ def hand_over(access: NodeAccess, run: UpdateRun, options: Sequence[str]) -> str
     # A guest that a killed run was moving could be restarted by any change of the configuration.
     LiveCluster(access.host).wait_until_idle(timeout=IDLE_LIMIT_S)
     cluster_record.write(access.host, run.replace(state=RUNNING, runner=access.here, said=""))
-    status = LiveCluster(access.host, timeout=TIMEOUT_S).find_status()
+    # A stop is told to kvmha alone, which then aborts what is under way.
+    unit = systemctl.transient_argv(UNIT, "--property=KillMode=mixed", f"--property=TimeoutStopSec={STOP_LIMIT_S}")
     reasons = []
-    if status is not None:
-        for node in status.nodes:
-            if node.name == access.here or node.is_guest or not node.is_online or node.is_standby:
-                continue
-            # A stop is told to kvmha alone, which then aborts what is under way.
-            settings = ("--property=KillMode=mixed", f"--property=TimeoutStopSec={STOP_LIMIT_S}")
-            unit = systemctl.transient_argv(UNIT, *settings)
-            try:
-                access.run(node.name, *unit, "kvmha", "update", "run", "--continue", *options, timeout=TIMEOUT_S)
-            except CommandError as error:
-                reasons.append(f"{node.name}: {error}")
-                continue
-            _wait_for_start(access, node.name)
-            return node.name
+    for node in (each.name for each in _query_other_nodes(access) if not each.is_standby):
+        try:
+            access.run(node, *unit, "kvmha", "update", "run", "--continue", *options, timeout=TIMEOUT_S)
+        except CommandError as error:
+            reasons.append(f"{node}: {error}")
+            continue
+        _wait_for_start(access, node)
+        return node
     reason = "; ".join(reasons) or with_remedy("no other node is in use", advise("kvmha status", "shows why"))
     raise UserError(about(access.here, "has to be updated from another node: " + reason))
 

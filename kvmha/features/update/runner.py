@@ -172,7 +172,7 @@ class UpdateRunner:
         """Return a node with the packages that there are for it now. Raises UserError if it cannot be updated."""
         plan = update_plan.plan_packages(self.access, node.node)
         if plan.problems:
-            raise UserError(about(node.node, f"{'; '.join(plan.problems)}"))
+            raise UserError(about(node.node, "; ".join(plan.problems)))
         updates = merge_updates(node.updates, plan.updates)
         node = node.replace(left_out=tuple(update.name for update in plan.left_out))
         return node.replace(updates=updates, needs_reboot=node.needs_reboot or plan.needs_reboot)
