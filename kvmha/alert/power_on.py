@@ -192,7 +192,7 @@ def _ensure_power_on(host: Host, node: str, *, is_loop: bool) -> tuple[str, bool
                 continue
             if reason:
                 return "", True
-            coordinator = next((node_status.name for node_status in status.nodes if node_status.is_dc), "")
+            coordinator = status.coordinator
             if coordinator == own_name(host, (node_status.name for node_status in status.nodes)):
                 attempts += 1
                 return _switch_on(host, status, node, is_loop=is_loop) or "", True
@@ -253,13 +253,9 @@ def power_on_overdue_nodes(host: Host) -> dict[str, str]:
     """Do the same for the notes that the alert agent has left, if there is a coordinator. Raises CommandError."""
     notes = {node: age_s for node, age_s in read_notes(host).items() if age_s >= OVERDUE_S}
     status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S) if notes else None
-    if status is None or not _has_coordinator(status):
+    if status is None or not status.coordinator:
         return {}
     return _end_notes(host, notes, 0.0, is_dry_run=False)
-
-
-def _has_coordinator(status: ClusterStatus) -> bool:
-    return any(node_status.is_dc for node_status in status.nodes)
 
 
 def _end_notes(host: Host, notes: Mapping[str, float], timeout: float, *, is_dry_run: bool) -> dict[str, str]:
@@ -302,7 +298,7 @@ def _power_on_noted(host: Host, node: str, timeout: float, *, is_dry_run: bool) 
     for _ in host.poll(timeout, POLL_S):
         try:
             status = crm_mon.query(host, timeout=QUERY_TIMEOUT_S)
-            if status is None or not _has_coordinator(status):
+            if status is None or not status.coordinator:
                 error = "the cluster did not start on this node"
                 continue
             if status.node(node) is None:

@@ -1883,7 +1883,7 @@ thin-pool-device-empty:
 full-pool-peer-has-room:
   harm: a replica is stopped for a nearly full pool although the other host's is as full
   file: features/reconcile/room_elsewhere.py
-  text: ' and not (space.data.is_tight or space.metadata.is_tight)'
+  text: ' and not space.is_tight'
   tests:
     - sim/test_full_pools.py::test_no_replica_is_stopped_while_the_other_host_has_no_room_either
 

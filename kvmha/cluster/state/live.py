@@ -147,6 +147,10 @@ class LiveCluster:
         # With a placement strategy even an empty transition has pseudo actions. For cancel, see crm_resource.wait_idle.
         return not any(action.is_real and action.operation != "cancel" for action in graph)
 
+    def has_same_epoch(self, root: Element) -> bool:
+        """Tell whether a later CIB, as an edit gets it, still has the configuration of this view."""
+        return root.get("epoch") == self.root.get("epoch")
+
     def edit(self, edit: Callable[[Element], Result], *, timeout: float = 60.0) -> Result:
         """Change the newest CIB in one transaction, and return what ``edit`` has returned for it.
 

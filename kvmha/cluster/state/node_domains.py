@@ -76,7 +76,7 @@ class NodeDomains:
         resources = (live.effective(resource) for resource in live.primitives() if only in ("", resource.id))
         guests = [each for each in resources if each.agent in GUEST_AGENTS and _is_in_system_qemu(each)]
         online = [node.name for node in status.nodes if node.is_online and not node.is_unclean and not node.is_guest]
-        nodes = [node for node in online if guests and (not only or node in _find_nodes(status, only))]
+        nodes = [node for node in online if guests and (not only or node in status.nodes_of(only))]
         offline = [node.name for node in status.nodes if not (node.is_online or node.is_unclean or node.is_guest)]
         uris = choose_uris(host, guests, [*nodes, *offline] if nodes and not only else nodes)
         if not uris:
@@ -115,7 +115,7 @@ class NodeDomains:
         uri = choose_uris(host, guests, [node]).get(node)
         if uri is None:
             return ()
-        own = [_read_identity(host, guest, {}) for guest in guests if node in _find_nodes(status, guest.id)]
+        own = [_read_identity(host, guest, {}) for guest in guests if node in status.nodes_of(guest.id)]
         others = _select_unknown(self._query_node(host, node, uri, is_online=True), own)
         return tuple(sorted(domain.name for domain in others))
 
@@ -163,7 +163,7 @@ def _is_in_system_qemu(guest: Resource) -> bool:
 
 def _may_run(live: Cib, guest: Resource, node: str, status: ClusterStatus) -> bool:
     """Tell whether a node is of use to a guest; one that is there for its vote alone may have no libvirt."""
-    if node in _find_nodes(status, guest.id):
+    if node in status.nodes_of(guest.id):
         return True
     is_standby = any(each.name == node and each.is_standby for each in status.nodes)
     return not is_standby and not _is_banned(live, guest.id, node)
@@ -236,7 +236,7 @@ def _find_writers(
         is_here = node == own_name(host, (each.name for each in status.nodes))
         uses = disk_writers.read_disk_uses(host, xml, is_here=is_here)
         for name, definition in guests.items():
-            runs_there = node in _find_nodes(status, name)
+            runs_there = node in status.nodes_of(name)
             for writer in disk_writers.find_writers(
                 definition, domain, node, uses, runs_there=runs_there, is_banned=_is_banned(live, name, node)
             ):
@@ -262,10 +262,5 @@ def _match(identities: Mapping[str, GuestIdentity], answers: _Round) -> dict[str
 
 def _differs(name: str, copies: Mapping[str, GuestState], answers: _Round, status: ClusterStatus) -> bool:
     """Tell whether a guest is anywhere but on the one node on which the cluster has it."""
-    nodes = _find_nodes(status, name)
+    nodes = status.nodes_of(name)
     return len(nodes) > 1 or copies.keys() != answers.domains.keys() & set(nodes)
-
-
-def _find_nodes(status: ClusterStatus, name: str) -> tuple[str, ...]:
-    seen = status.resource(name)
-    return seen.nodes if seen is not None else ()

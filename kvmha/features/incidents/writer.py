@@ -117,8 +117,7 @@ def _read_unreported(
 
 
 def _is_coordinator(host: Host, status: ClusterStatus) -> bool:
-    node = status.node(own_name(host, (node.name for node in status.nodes)))
-    return node is not None and node.is_dc
+    return status.coordinator == own_name(host, (node.name for node in status.nodes))
 
 
 def _is_fencing(status: ClusterStatus) -> bool:
@@ -230,7 +229,6 @@ def _list_members(status: ClusterStatus) -> tuple[str, ...]:
 
 def _make_id(at: float, subject: str) -> str:
     """Return a name that sorts by time and can be that of a file."""
-
     plain_subject = "".join(letter if letter.isalnum() or letter in "._-" else "-" for letter in subject)
     return f"{dates.format_utc(at, dates.STAMP)}-{plain_subject}"
 

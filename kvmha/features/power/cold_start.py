@@ -70,6 +70,8 @@ AFTER_SHUTDOWN_UNITS = ("kvmha-shutdown-boot.service", "timers.target")
 DC_DEADTIME_S = 20.0
 """Pacemaker's default for how long the first nodes look for a coordinator."""
 
+SEE_STATUS = "see " + advise("kvmha status") + ", and " + advise("kvmha log")
+
 
 class StartResult(Record):
     """What became of the cluster; in a dry run, how it is now."""
@@ -223,17 +225,11 @@ class ColdStart:
             self._wait_idle()
             self._remove_hold()
             result = StartResult()
-        losses = (
-            lone_replicas.promote_all(
-                self._access,
-                dead,
-                accepts_loss=accepts_loss,
-                is_dry_run=self._is_dry_run,
-                report=self._report,
+        losses: tuple[str, ...] = ()
+        if self._query_status() is not None:
+            losses = lone_replicas.promote_all(
+                self._access, dead, accepts_loss=accepts_loss, is_dry_run=self._is_dry_run, report=self._report
             )
-            if self._query_status() is not None
-            else ()
-        )
         stopped = result.stopped if self._is_dry_run else self._start_guests()
         if stopped:
             self._report_standby()
@@ -250,7 +246,7 @@ class ColdStart:
     # ------------------------------------------------------------------- nodes
 
     def _list_missing(self) -> tuple[str, ...]:
-        members = self._nodes.find_members(self._nodes.query_votes())
+        members = self._nodes.query_members()
         return tuple(node for node in self._nodes.names if node not in members)
 
     def _list_corosync_units(self) -> tuple[str, ...]:
@@ -335,16 +331,14 @@ class ColdStart:
         cluster = LiveCluster(self._host)
         if cluster.wait_until(lambda live: live.try_status() and condition(live.status), self._timeout, POLL_S):
             return cluster
-        raise UserError(
-            f"no {what} after {self._timeout:.0f} s", "see " + advise("kvmha status") + ", and " + advise("kvmha log")
-        )
+        raise UserError(f"no {what} after {self._timeout:.0f} s", SEE_STATUS)
 
     def _start_pacemaker(self) -> None:
         """End the wait of the boot, and have every member mount what it lacks and start Pacemaker."""
         status = self._query_status()
         if status is None:
             self._report("starting Pacemaker")
-        for node in self._nodes.find_members(self._nodes.query_votes()):
+        for node in self._nodes.query_members():
             with contextlib.suppress(CommandError):
                 mounts = systemctl.list_missing_mounts(self._access.host_of(node), timeout=QUERY_TIMEOUT_S)
                 self._start_units(node, *mounts, "pacemaker.service")
@@ -417,16 +411,13 @@ class ColdStart:
             with contextlib.suppress(CommandFailed):
                 LiveCluster(self._host).wait_until_idle(timeout=POLL_S)
                 was_idle = True
-        raise UserError(
-            f"the cluster is still busy after {self._timeout:.0f} s",
-            "see " + advise("kvmha status") + ", and " + advise("kvmha log"),
-        )
+        raise UserError(f"the cluster is still busy after {self._timeout:.0f} s", SEE_STATUS)
 
     # ------------------------------------------------------------------ guests
 
     def _refuse_shutdown(self) -> None:
         argv = systemctl.is_active_argv(f"{shutdown.UNIT}.service")
-        for node in dict.fromkeys((self._nodes.here, *self._nodes.find_members(self._nodes.query_votes()))):
+        for node in dict.fromkeys((self._nodes.here, *self._nodes.query_members())):
             code = self._access.run(node, *argv, timeout=LOGIN_TIMEOUT_S, ok=None).rc
             status = self._query_status() if code == ssh.UNREACHED else None
             if code == 0 or (status is not None and shutdown.is_under_way(self._host, status)):
@@ -447,7 +438,7 @@ class ColdStart:
         if not self._is_dry_run:
             self._refuse_shutdown()
             LiveCluster(self._host).edit(end)
-            for node in self._nodes.find_members(self._nodes.query_votes()):
+            for node in self._nodes.query_members():
                 self._start_units(node, *AFTER_SHUTDOWN_UNITS)
 
     def _start_guests(self) -> tuple[str, ...]:

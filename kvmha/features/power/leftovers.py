@@ -31,7 +31,7 @@ def end_leftovers(host: Host, say: Callable[[str], None]) -> None:
     def edit(root: Element) -> list[str]:
         # Asked after the configuration was read: if an owner has begun since, the change does not fit any more.
         status = live.refresh_status()
-        return list(_remove(host, root, status)) if status.has_majority else []
+        return _remove(host, root, status) if status.has_majority else []
 
     for line in live.edit(edit) if live.try_status() else ():
         say(line)

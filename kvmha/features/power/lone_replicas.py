@@ -116,12 +116,8 @@ def promote_all(
                 reported.append(f"{disk} on {node}: {sentence}")
                 report(reported[-1])
             if len(holders) > 1:
-                report(
-                    with_remedy(
-                        f"{disk}: not promoted",
-                        advise(f"kvmha drbd promote {disk} --accept-loss", place="on the node with the best data"),
-                    )
-                )
+                remedy = advise(f"kvmha drbd promote {disk} --accept-loss", place="on the node with the best data")
+                report(with_remedy(f"{disk}: not promoted", remedy))
             elif not accepts_loss:
                 report(f"{disk}: not promoted (to accept that loss, run {without_command(dead)} --accept-loss)")
             elif is_dry_run:

@@ -25,14 +25,10 @@ POLL_S = 2.0
 
 def end_wait(host: Host, nodes: ClusterNodes, report: Callable[[str], None], *, timeout: float) -> None:
     """Have this node become the coordinator if it is alone. Raises UserError."""
-
-    def is_alone() -> bool:
-        return tuple(nodes.find_members(nodes.query_votes())) == (nodes.here,)
-
     is_restarted = False
     for _ in host.poll(timeout, POLL_S):
         state = crmadmin.query_state(host, nodes.here)
-        if state in (crmadmin.IDLE, *crmadmin.AT_WORK) or not is_alone():
+        if state in (crmadmin.IDLE, *crmadmin.AT_WORK) or nodes.query_members() != (nodes.here,):
             return
         if state == crmadmin.PENDING and not is_restarted:
             report(f"{nodes.here}: restarting {CONTROLLER}, which waits for a dead coordinator; guests keep running")

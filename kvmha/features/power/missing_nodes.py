@@ -59,6 +59,10 @@ class ClusterNodes:
         nodes = zip(self.names, self.facts.ring.nodes)
         return tuple(name for name, node in nodes if known & {name, str(node.nodeid)})
 
+    def query_members(self) -> tuple[str, ...]:
+        """Return the members of corosync; none where it does not run."""
+        return self.find_members(self.query_votes())
+
     def find_in_standby_or_maintenance(self) -> set[str]:
         """Return the nodes in standby or maintenance: somebody may be working on the open machine."""
         nodes = self.facts.cib.nodes if self.facts.cib is not None else ()

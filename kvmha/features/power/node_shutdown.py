@@ -189,7 +189,7 @@ class NodeShutdown:
                 return
             self._live = self._stops.live = shutdown.query_configuration(self._host) or self._live
             self._is_quorate = status is not None and status.is_quorate
-            if any(node.is_dc for node in status.nodes) if status else not is_active(self._host, "pacemaker"):
+            if status.coordinator if status else not is_active(self._host, "pacemaker"):
                 return
 
     def _decide_again(self) -> None:

@@ -84,9 +84,8 @@ def shut_down(host: Host, approve: Callable[[ShutdownPlan], None], *, is_ups: bo
     return plan
 
 
-def plan_shutdown(host: Host, request: ShutdownRequest | None = None) -> ShutdownPlan:
+def plan_shutdown(host: Host, request: ShutdownRequest) -> ShutdownPlan:
     """Return the plan, and change nothing. Raises UserError, unless upsmon asks, if a node would be left running."""
-    request = request or ShutdownRequest()
     access = NodeAccess(host)
     # Asked twice: without an answer, a node that could be drained would stop the guests of all nodes.
     status = query_status(host) or query_status(host)
@@ -113,11 +112,9 @@ def plan_shutdown(host: Host, request: ShutdownRequest | None = None) -> Shutdow
     running = [resource for resource in status.resources if set(resource.nodes) & set(nodes) & set(online)]
     waves = plan_waves(live, {resource.name for resource in running})
     unmanaged = [resource.name for resource in running if resource.agent in GUEST_AGENTS and not resource.is_managed]
-    notes = (
-        [f"{', '.join(unmanaged)}: not managed; is shut down too, and starts only once it is managed again"]
-        if unmanaged
-        else []
-    )
+    notes = []
+    if unmanaged:
+        notes.append(f"{', '.join(unmanaged)}: not managed; is shut down too, and starts only once it is managed again")
     if not status.is_quorate:
         notes.append("no quorum: each node stops its own guests")
     return ShutdownPlan(

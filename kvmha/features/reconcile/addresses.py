@@ -24,11 +24,11 @@ from kvmha.tools.pacemaker.cib import Element, definition_changes
 
 @on.change_of(on.configuration, on.domains)
 def record_addresses(live: LiveCluster, say: Callable[[str], None]) -> bool:
-    """Do that for the guests that run here; tell whether nothing had to wait. Raises CommandError, UserError."""
+    """Add them for the guests that run here; tell whether nothing had to wait. Raises CommandError, UserError."""
     host = live.host
     device_addresses.remove_stand_in(host)
     own = [each.id for each in live.records.primitives() if each.params.get("definition")]
-    own = [name for name in own if (seen := live.status.resource(name)) and seen.nodes == (live.here,)]
+    own = [name for name in own if live.status.nodes_of(name) == (live.here,)]
     own = [name for name in own if consent.may_act(live.document, live.status, name)]
     due = _find_due(host, live.root, own)
     if not due:

@@ -31,7 +31,7 @@ def record_answers(live: LiveCluster) -> bool:
 
     def edit(root: Element) -> None:
         # A guest may have been removed since; the change of the configuration starts the next run.
-        if root.get("epoch") == live.root.get("epoch"):
+        if live.has_same_epoch(root):
             own_properties.write(root, ANSWERED, {**recorded, **answered})
 
     return live.edit_when_quiet(edit)

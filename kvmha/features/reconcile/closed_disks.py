@@ -17,7 +17,7 @@ from kvmha.tools.pacemaker.cib import Element
 
 @on.change_of(on.configuration, on.open_disks)
 def untie_closed_disks(live: LiveCluster, say: Callable[[str], None]) -> bool:
-    """Do that for the guests that run here or nowhere; tell whether nothing had to wait. Raises CommandError."""
+    """Untie the guests that run here or nowhere; tell whether nothing had to wait. Raises CommandError."""
     if not open_disks.read(live.records):
         return True
     described = read_description(live.host, live.document)[0]

@@ -21,9 +21,8 @@ def call_off_dead_shutdowns(live: LiveCluster, say: Callable[[str], None]) -> bo
     for guest in marked:
         if claims.is_guest_claimed(live.access, guest.name):
             continue
-        seen = live.refresh_status().resource(guest.name)
         # A migration may have left a second copy.
-        if seen is not None and seen.nodes == (live.here,) and LiveCluster(host).is_at_rest():
+        if live.refresh_status().nodes_of(guest.name) == (live.here,) and LiveCluster(host).is_at_rest():
             KeptShutdown(host, guest.param("hypervisor"), lambda: CALL_LIMIT).call_off_shutdown(guest.identity)
             say(f"{guest.name}: runs on, as the command that was shutting it down has died")
     return not marked

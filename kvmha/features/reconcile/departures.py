@@ -14,21 +14,34 @@ from kvmha.features.migration import balance
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.migrate import run_migration
 from kvmha.features.migration.supervision import Reporter
-from kvmha.host import Host
+from kvmha.host import CommandError, Host
 from kvmha.policy.cluster.claims import MIGRATE
+from kvmha.remedy import without_subject
 from kvmha.store import decision_journal
 from kvmha.store.files import STAYING_GUESTS
 
-# Seconds until then, after a refusal and after a migration that was begun.
+# Seconds until the next attempt, after a refusal and after a migration that was begun.
 REFUSED_S = 120.0
 FAILED_S = 3600.0
 
 
-def migrate(host: Host, name: str, targets: list[str], reason: str, gain: str, say: Callable[[str], None]) -> None:
-    """Migrate a guest to the first of these nodes that can take it live. Raises UserError if none can.
+def try_to_migrate(
+    host: Host, name: str, targets: list[str], reason: str, say: Callable[[str], None], *, gain: str, otherwise: str
+) -> bool:
+    """Migrate a guest to the first of these nodes that can take it live; False after a refusal or an error.
 
-    ``gain`` is what it has there.
+    For the messages, ``gain`` is what it has there, and ``otherwise`` what becomes of it here.
     """
+    try:
+        _migrate(host, name, targets, reason, gain, say)
+    except (UserError, CommandError) as error:
+        _postpone(host, name, REFUSED_S)
+        say(f"{name}: {otherwise}: {without_subject(name, error)}")
+        return False
+    return True
+
+
+def _migrate(host: Host, name: str, targets: list[str], reason: str, gain: str, say: Callable[[str], None]) -> None:
     with operate(host, "cluster watch", name, kind=MIGRATE, details=reason, is_background=True) as operation:
         context = MigrationContext(host)
         refusals = []
@@ -42,7 +55,7 @@ def migrate(host: Host, name: str, targets: list[str], reason: str, gain: str, s
         else:
             raise UserError("; ".join(refusals))
         operation.proceed()
-        postpone(host, name, FAILED_S)
+        _postpone(host, name, FAILED_S)
         decision_journal.log_warning(f"{name}: migrates to {target}: {reason}", guests=(name,), target=target)
         result = run_migration(context, guest, plan, Reporter(), compares_performance=False)
         if result.is_well:
@@ -59,6 +72,6 @@ def is_due(host: Host, name: str) -> bool:
         return True
 
 
-def postpone(host: Host, name: str, seconds: float) -> None:
+def _postpone(host: Host, name: str, seconds: float) -> None:
     """Leave a guest where it is for so long."""
     STAYING_GUESTS.entry(name).write_text(host, f"{host.now() + seconds:.0f}")

@@ -43,7 +43,7 @@ def report_double_runs(live: LiveCluster, facts: Facts, say: Callable[[str], Non
     copied = _find_copied(live, answers)
     for name in told - copied:
         state_file.remove(host, STATE_FOLDER, name)
-    if any(_find_nodes(live, name) or len(answers.copies.get(name, ())) > 1 for name in copied - told):
+    if any(live.status.nodes_of(name) or len(answers.copies.get(name, ())) > 1 for name in copied - told):
         _send_alert(live, told, say)
     return not copied
 
@@ -75,17 +75,12 @@ def _is_time_for_offline_nodes(live: LiveCluster) -> bool:
     return bool(since)
 
 
-def _find_nodes(live: LiveCluster, name: str) -> tuple[str, ...]:
-    seen = live.status.resource(name)
-    return seen.nodes if seen is not None else ()
-
-
 def _find_copied(live: LiveCluster, answers: LibvirtAnswers) -> set[str]:
     """Return the guests with a domain that the cluster has not started, or with more than one."""
     return set(answers.disk_writers) | {
         name
         for name, copies in answers.copies.items()
-        if len(copies) > 1 or not copies.keys() <= set(_find_nodes(live, name))
+        if len(copies) > 1 or not copies.keys() <= set(live.status.nodes_of(name))
     }
 
 

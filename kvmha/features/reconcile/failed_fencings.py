@@ -18,9 +18,9 @@ TIMEOUT_S = 20.0
 
 
 def retry_fencings(live: LiveCluster, retries: Retries) -> None:
-    """Do that on the coordinator. Raises CommandError, UserError, OSError."""
+    """On the coordinator, have the due fencings tried again. Raises CommandError, UserError, OSError."""
     status = live.status
-    if not status.is_quorate or not any(node.is_dc and node.name == live.here for node in status.nodes):
+    if not status.is_quorate or status.coordinator != live.here:
         return
     failed = status.last_fencings("failed").keys() - {each.target for each in status.fencings if not each.completed}
     for target in (node.name for node in status.nodes if node.is_unclean and node.name in failed):

@@ -29,7 +29,7 @@ RETRIED = ("start", "monitor", "promote")
 
 @on.change_of(*on.CAUSES)
 def retry_starts(live: LiveCluster, facts: Facts, retries: Retries) -> bool:
-    """Do that; tell whether no failure keeps anything from this node. Raises CommandError, OSError."""
+    """Retry what is due; tell whether no failure keeps anything from this node. Raises CommandError, OSError."""
     host = live.host
     failed = _list_failed(live.document, live.status, live.here)
     due = [

@@ -69,7 +69,7 @@ def guard_thin_pools(live: LiveCluster, say: Callable[[str], None]) -> bool:
         measurement.measure_pools(open_pools(host, say))
     if errors := errors + [error for guard in guards for error in guard.errors]:
         raise UserError("; ".join(errors))
-    return waiting == resumed and not any(space.data.is_tight or space.metadata.is_tight for space in spaces.values())
+    return waiting == resumed and not any(space.is_tight for space in spaces.values())
 
 
 def _list_guests(live: LiveCluster) -> list[GuestResource]:
@@ -151,12 +151,10 @@ class _PoolGuard:
         host = self._host
         place = self._place
         last = state_file.read(host, STATE_FILE, place)
-        is_tight = space.data.is_tight or space.metadata.is_tight
-        if not is_tight and not last:
-            return False
-        if not is_tight:
-            state_file.remove(host, STATE_FILE, place)
-            return True
+        if not space.is_tight:
+            if last:
+                state_file.remove(host, STATE_FILE, place)
+            return bool(last)
         before = last
         if host.now() - float(last.get("at", "-inf")) > OLD_S:
             before = self._note(space)

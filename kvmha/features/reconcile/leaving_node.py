@@ -27,7 +27,7 @@ STOP_TIMEOUT_S = 100.0
 
 
 def follow_shutdown(host: Host, pid: int, say: Callable[[str], None]) -> None:
-    """Do that until Pacemaker's process has ended."""
+    """Lift blocks and stop replicas until Pacemaker's process has ended."""
     while all(host.cmdline(pid) for _ in host.poll(INTERVAL_S, 0.5)):
         with contextlib.suppress(CommandError, UserError):
             live = LiveCluster(host).read()

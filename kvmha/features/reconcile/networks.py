@@ -10,16 +10,13 @@ from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.cluster.state import node_bridges
 from kvmha.cluster.state.live import LiveCluster
-from kvmha.errors import UserError
 from kvmha.features.migration import balance
 from kvmha.features.reconcile import departures
 from kvmha.features.reconcile import triggers as on
 from kvmha.features.reconcile.ports import put_ports_back
-from kvmha.host import CommandError
 from kvmha.ocf import state_file
 from kvmha.policy.networks import cut_networks
 from kvmha.policy.networks.cut_networks import CutNetworks
-from kvmha.remedy import without_subject
 from kvmha.store.attributes import CUT_NETWORKS
 from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network import guest_networks, rtnetlink
@@ -140,23 +137,19 @@ def move_guest_away(live: LiveCluster, facts: Facts, say: Callable[[str], None])
     detached = {cut_networks.name_ports(guest) for guest, error in put_ports_back(live, say).items() if error}
     still_cut = {*_find_cut_networks(live, facts), *detached}.intersection(report.reasons)
     for guest in facts.guests:
-        seen = live.status.resource(guest.id)
         names = (*_list_networks(guest), cut_networks.name_ports(guest.id))
         cut = cut_networks.find_cut_nodes(facts.cut_networks, names)
         targets = [node for node in _list_usable(live, facts, guest.id) if node not in cut]
-        is_here = seen is not None and seen.nodes == (live.here,)
+        is_here = live.status.nodes_of(guest.id) == (live.here,)
         if not (is_here and targets and still_cut.intersection(names) and departures.is_due(host, guest.id)):
             continue
         if not consent.may_act(live.document, live.status, guest.id):
             continue
         if not LiveCluster(host).is_quiet():
             break
-        try:
-            departures.migrate(host, guest.id, targets, cut[live.here], "its network", say)
-        except (UserError, CommandError) as error:
-            departures.postpone(host, guest.id, departures.REFUSED_S)
-            say(f"{guest.id}: stays without its network: {without_subject(guest.id, error)}")
-        else:
+        if departures.try_to_migrate(
+            host, guest.id, targets, cut[live.here], say, gain="its network", otherwise="stays without its network"
+        ):
             LiveCluster(host).edit_when_quiet(functools.partial(_rank_nodes, live, facts))
             break
     return False

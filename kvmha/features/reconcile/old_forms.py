@@ -54,7 +54,7 @@ def migrate_old_forms(live: LiveCluster, say: Callable[[str], None]) -> bool:
 
     def edit_if_unchanged(root: Element) -> None:
         # The change of the configuration starts the next run.
-        done[:] = edits if root.get("epoch") == live.root.get("epoch") else ()
+        done[:] = edits if live.has_same_epoch(root) else ()
         if done:
             edit_all(root)
 

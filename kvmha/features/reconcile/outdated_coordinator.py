@@ -25,8 +25,8 @@ TIMEOUT_S = 30.0
 def update_coordinator(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Tell whether the coordinator has this node's configuration, or a later one. Raises CommandError."""
     host = live.host
-    coordinator = next((node.name for node in live.status.nodes if node.is_dc), live.here)
-    if coordinator == live.here:
+    coordinator = live.status.coordinator
+    if coordinator in ("", live.here):
         return True
     # In this order: the coordinator has then seen each change that this node has.
     own = _parse_version(live.text)

@@ -22,7 +22,7 @@ AHEAD_S = 60.0
 
 @on.change_of(*on.CLUSTER)
 def probe_again(live: LiveCluster, say: Callable[[str], None]) -> bool:
-    """Do that; tell whether there was no such resource. Raises CommandError."""
+    """Probe those of this node again; tell whether there were none. Raises CommandError."""
     root = live.root
     remarks = _find_future_remarks(root, live.here, live.host.wall_clock())
     overlooked = sorted({*_find_overlooked(root, live.here), *remarks})

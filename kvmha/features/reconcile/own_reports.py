@@ -64,7 +64,7 @@ def record_disks(live: LiveCluster, facts: Facts) -> bool:
 
 def _record_disks(live: LiveCluster, facts: Facts, root: Element) -> None:
     # What was read of the guests may not fit another configuration; the change of that starts the next run.
-    if root.get("epoch") != live.root.get("epoch"):
+    if not live.has_same_epoch(root):
         return
     for guest in facts.guests:
         seen = live.status.resource(guest.id)

@@ -82,9 +82,8 @@ def _list_receiving(live: LiveCluster) -> list[Resync]:
 
     def rank(resync: Resync) -> tuple[bool, int, int, str, int]:
         name = guests.get(resync.resource, "")
-        seen = live.status.resource(name)
         resource = records.resource(name)
         priority = parse_score(records.effective(resource).meta.get("priority", "0")) if resource else 0
-        return not (seen and seen.nodes), -(priority or 0), remaining[name], name, resync.minor
+        return not live.status.nodes_of(name), -(priority or 0), remaining[name], name, resync.minor
 
     return sorted(receiving.values(), key=rank)

@@ -16,7 +16,6 @@ from kvmha.actions.guest_config.guest_resource import GuestResource, list_guests
 from kvmha.actions.pools import drbd_resources, replica_bans
 from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.cluster.state.live import LiveCluster
-from kvmha.errors import UserError
 from kvmha.features.migration import balance
 from kvmha.features.reconcile import departures
 from kvmha.features.reconcile import triggers as on
@@ -24,7 +23,6 @@ from kvmha.host import CommandError
 from kvmha.policy.cluster.holds import POOL_FULL
 from kvmha.policy.disks.pool_state import name_first
 from kvmha.policy.disks.pools import READY, PoolDisk
-from kvmha.remedy import without_subject
 from kvmha.tools.block import thin_pools
 from kvmha.tools.pacemaker import cib, consent
 from kvmha.tools.pacemaker.cib import Element, pool_disks
@@ -85,12 +83,8 @@ def move_paused_guest(live: LiveCluster, say: Callable[[str], None]) -> bool:
         targets = _list_nodes_with_room(live, place, _list_disks(live, place))
         if not targets or not LiveCluster(host).is_quiet():
             continue
-        try:
-            departures.migrate(host, name, targets, f"the thin pool {place} is nearly full", "free space", say)
-        except (UserError, CommandError) as error:
-            departures.postpone(host, name, departures.REFUSED_S)
-            say(f"{name}: stays paused: {without_subject(name, error)}")
-        else:
+        reason = f"the thin pool {place} is nearly full"
+        if departures.try_to_migrate(host, name, targets, reason, say, gain="free space", otherwise="stays paused"):
             stop_replicas(LiveCluster(host).read(), place, say)
             break
     return False
@@ -113,6 +107,6 @@ def _list_nodes_with_room(live: LiveCluster, place: str, disks: Collection[PoolD
     for node in sorted({node for disk in disks for node in disk.nodes} & serving - {live.here}):
         with contextlib.suppress(CommandError):
             space = thin_pools.query_spaces(live.access.host_of(node), [place]).get(place)
-            if space is not None and not (space.data.is_tight or space.metadata.is_tight):
+            if space is not None and not space.is_tight:
                 nodes.append(node)
     return nodes

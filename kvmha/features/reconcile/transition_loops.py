@@ -193,7 +193,7 @@ def edit_if_unchanged(live: LiveCluster, edit: Callable[[Element], None]) -> boo
     """Make an edit, unless another node has been quicker or an action has begun; tell whether it was made."""
 
     def edit_same(root: Element) -> bool:
-        is_made = root.get("epoch") == live.root.get("epoch") and not node_status.has_pending_action(root)
+        is_made = live.has_same_epoch(root) and not node_status.has_pending_action(root)
         if is_made:
             edit(root)
         return is_made

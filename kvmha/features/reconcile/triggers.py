@@ -165,7 +165,7 @@ def thin_pools(node: Observer) -> object:
     without_zeroing = dmsetup.parse_pools_without_zeroing(node.query(*dmsetup.THIN_TABLES_ARGV))
     return (
         node.read("/sys/module/dm_thin_pool/parameters/no_space_timeout"),
-        {name: (pool.data.is_tight or pool.metadata.is_tight, pool.has_snapshot) for name, pool in pools.items()},
+        {name: (pool.is_tight, pool.has_snapshot) for name, pool in pools.items()},
         node.find("/var/lib/kvmha/thin-metadata/*"),
         without_zeroing and without_zeroing + node.find("/sys/class/block/drbd*/slaves/*"),
     )

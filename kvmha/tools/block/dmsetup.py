@@ -24,6 +24,11 @@ class PoolSpace(Record):
     has_snapshot: bool = False
     """There is a snapshot of its metadata."""
 
+    @property
+    def is_tight(self) -> bool:
+        """Whether its data or its metadata are."""
+        return self.data.is_tight or self.metadata.is_tight
+
 
 def parse_thin_pools(text: str) -> dict[str, PoolSpace]:
     """Return by device the pools in the answer to THIN_POOLS_ARGV.

@@ -125,6 +125,15 @@ class ClusterStatus(Record):
         """Whether a change made here lasts: there is quorum, and no lost node may have it too."""
         return self.is_quorate and not any(node.is_unclean for node in self.nodes)
 
+    @property
+    def coordinator(self) -> str:
+        """The name of the DC; empty while there is none."""
+        return next((node.name for node in self.nodes if node.is_dc), "")
+
+    def nodes_of(self, name: str) -> tuple[str, ...]:
+        """Return the nodes on which a resource is active; none if there is no such resource."""
+        return next((resource.nodes for resource in self.resources if resource.name == name), ())
+
     def resource(self, name: str) -> ResourceStatus | None:
         """Return the resource of that name, or None."""
         return next((resource for resource in self.resources if resource.name == name), None)

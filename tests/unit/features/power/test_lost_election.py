@@ -26,7 +26,7 @@ def end_wait(host, state, members):
     argv = crmadmin.status_argv("n1")
     host.commands[argv] = f'<crmd state="{state}"/>'
     host.after(20, lambda: host.commands.update({argv: '<crmd state="S_IDLE"/>'}))
-    nodes = SimpleNamespace(here="n1", query_votes=lambda: None, find_members=lambda _votes: members)
+    nodes = SimpleNamespace(here="n1", query_members=lambda: tuple(members))
     lost_election.end_wait(host, nodes, print, timeout=60)
 
 
