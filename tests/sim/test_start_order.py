@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha.policy.guests.start_order import WAIT_LIMIT_S
+from kvmha.policy.guests.guest_state import WAIT_LIMIT_S
 from tests.sim import clusters, invariants
 from tests.sim.guests import END, STOP
 

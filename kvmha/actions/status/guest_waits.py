@@ -8,8 +8,9 @@ from typing import Literal
 
 from kvmha.host import CommandError, Host
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.guests.guest_state import WAIT_LIMIT_S
 from kvmha.policy.guests.run_state import PAUSED, RUNNING, WAITING, LibvirtAnswers, RunState
-from kvmha.policy.guests.start_order import WAIT_LIMIT_S, start_waves
+from kvmha.policy.guests.start_order import start_waves
 from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.protection.records import StartWait
 from kvmha.store.attributes import START_WAIT

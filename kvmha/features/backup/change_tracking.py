@@ -16,8 +16,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from kvmha.actions.guest_data.disk_identity import identify_running
 from kvmha.host import CommandError, Host
 from kvmha.policy.backups.byte_ranges import Ranges
-from kvmha.policy.backups.disk_snapshots import IMAGE_PREFIX
-from kvmha.policy.guests.guest import GuestIdentity
+from kvmha.policy.guests.guest import IMAGE_PREFIX, GuestIdentity
 from kvmha.storage import layers, thin_blocks
 from kvmha.storage.thin_blocks import ThinBlocks
 from kvmha.tools.domain.disks import Disk, parse_hard_disks

@@ -9,6 +9,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from kvmha.policy.backups.backup_records import is_past
+from kvmha.policy.guests.guest import IMAGE_PREFIX
 from kvmha.record import Record
 
 # Why a snapshot was made.
@@ -26,9 +27,6 @@ CREATE_LIMIT_PERCENT = 80
 
 INCOMPLETE_LIMIT_S = 900.0
 """Seconds after which an incomplete snapshot is one whose process has died."""
-
-IMAGE_PREFIX = "kvmha-1-"
-"""What the names of our snapshots within images begin with, with the version of the rest."""
 
 IMAGE_NAME = re.compile(rf"{IMAGE_PREFIX}([0-9a-f]+)-(\d+)-([a-z]+)-(frozen|unfrozen)-(\d+)-(\w+)-(\w+)")
 """Id, time, kind, file systems, bytes, target, and the next target. QEMU allows 127 signs with RBD.

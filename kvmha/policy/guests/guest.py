@@ -55,6 +55,9 @@ PROOF_UUID = "70726f6f-66"
 """What the UUID of a guest begins with that was started from a backup to see whether it does: "proof" in ASCII. Who
 sees only its process knows it by that."""
 
+IMAGE_PREFIX = "kvmha-1-"
+"""What the names of our snapshots within images begin with, with the version of the rest."""
+
 
 class GuestIdentity(Record):
     """Identifies a guest: by libvirt's name on one host, by the UUID everywhere. One of them may be empty."""

@@ -74,6 +74,9 @@ SHUT_DOWN_FILE = "shut-down"
 WAIT_FILE = "VirtualDomain-wait"
 """The state file of a guest that was started paused, to wait for others; it stays until the stop."""
 
+WAIT_LIMIT_S = 300.0
+"""Seconds for which a guest waits at most."""
+
 WAIT_META = "kvmha-after"
 """The description of the start operation of a guest that has the field ``after``: <op name="start" description="..."/>.
 

@@ -6,9 +6,6 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-WAIT_LIMIT_S = 300.0
-"""Seconds for which a guest waits at most."""
-
 
 def start_waves(after: Mapping[str, Sequence[str]]) -> tuple[tuple[str, ...], ...]:
     """Return the guests in waves, the first wave first, each sorted; a guest comes later than all that it names.

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from kvmha.resources.virtual_domain.definition import Definition
     from kvmha.resources.virtual_domain.disks.drbd_disks import DrbdDisks
     from kvmha.resources.virtual_domain.starting.start_wait import StartWait
-    from kvmha.tools.libvirt import Libvirt
+    from kvmha.tools.libvirt import LocalLibvirt
 
 CODES = {
     guest_state.RUNNING: codes.SUCCESS,
@@ -84,7 +84,9 @@ class VirtualDomain(Agent):
 
             DryStart(self).run()
         else:
-            definition = self.read_definition()
+            from kvmha.resources.virtual_domain.definition import read_for_start
+
+            definition = read_for_start(self)
             validation.check_node(self)
             validation.check_domain(self.libvirt(), definition)
         return codes.SUCCESS
@@ -333,11 +335,11 @@ class VirtualDomain(Agent):
             definition.record_known_guest(self, guest)
         return guest
 
-    def libvirt(self, reserve: float = 0.0) -> Libvirt:
+    def libvirt(self, reserve: float = 0.0) -> LocalLibvirt:
         """Return a new connection to libvirt whose calls end with the action, less a reserve."""
-        from kvmha.tools.libvirt import Libvirt
+        from kvmha.tools.libvirt import LocalLibvirt
 
-        return Libvirt(self.host, self.param("hypervisor"), lambda: self.time_left(reserve))
+        return LocalLibvirt(self.host, self.param("hypervisor"), lambda: self.time_left(reserve))
 
     # --------------------------------------------------------------- state files
 

@@ -34,8 +34,8 @@ WAIT_SHARE = 2 / 3
 RETRY_INTERVAL = 1.0
 
 
-def read_definition(agent: VirtualDomain) -> tuple[GuestIdentity, str, NodeCopy | None]:
-    """Return the guest's identity and definition, with passwords for a start, and the node's copy if it is from there.
+def read_definition(agent: VirtualDomain) -> tuple[GuestIdentity, StoredDefinition, NodeCopy | None]:
+    """Return the guest's identity and definition, and the node's copy if it is from there.
 
     Asks again while the configuration does not answer. Raises OcfError.
     """
@@ -94,25 +94,21 @@ def _would_lose_tpm(agent: VirtualDomain, guest: GuestIdentity) -> bool:
     return bool(xml) and forgets_tpm(xml)
 
 
-def _query_definition(agent: VirtualDomain, *, timeout: float) -> tuple[GuestIdentity, str, NodeCopy | None]:
+def _query_definition(
+    agent: VirtualDomain, *, timeout: float
+) -> tuple[GuestIdentity, StoredDefinition, NodeCopy | None]:
     """Ask once for what ``read_definition`` returns. Raises OcfError; CommandError without an answer."""
     name = agent.param("domain")
     stored, copy = query_stored(agent, name, timeout=timeout)
     if copy is not None and agent.env.action == "start":
         agent.report.log(f"{name}: using this node's copy of its definition ({REMEDY})", warning=True)
-    xml = stored.xml
-    # These start nothing, and are not to load lxml.
-    if stored.passwords and agent.env.action not in ("monitor", "stop"):
-        from kvmha.tools.domain import graphics_passwords
-
-        xml = graphics_passwords.put_back(xml, stored.passwords)
     try:
-        guest = parse_identity(xml.encode())
+        guest = parse_identity(stored.xml.encode())
     except DomainXmlError as error:
         raise OcfError(codes.ERR_INSTALLED, about(name, f"the cluster's definition cannot be used: {error}")) from None
     if guest.name != name:
         raise OcfError(codes.ERR_INSTALLED, about(name, f"its definition in the cluster has the name {guest.name}"))
-    return guest, xml, copy
+    return guest, stored, copy
 
 
 def query_stored(agent: VirtualDomain, name: str, *, timeout: float) -> tuple[StoredDefinition, NodeCopy | None]:

@@ -18,6 +18,8 @@ from kvmha.tools.domain import DomainXmlError, parse_identity
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.migration.migration_parameters import HasParameters
     from kvmha.storage.definition_copies import NodeCopy
@@ -39,6 +41,8 @@ class Definition(Record):
     """The definition is libvirt's, of the domain that the parameter ``domain`` names, and not from a file."""
     node_copy: NodeCopy | None = None
     """Where it is from, if the cluster has lost it."""
+    passwords: Mapping[str, str] = {}
+    """Those of its displays, which the cluster keeps apart from ``xml``."""
 
 
 def read_definition(agent: VirtualDomain) -> Definition:
@@ -51,9 +55,19 @@ def read_definition(agent: VirtualDomain) -> Definition:
     if agent.param("definition"):
         from kvmha.resources.virtual_domain import cluster_definition
 
-        guest, xml, copy = cluster_definition.read_definition(agent)
-        return Definition(guest=guest, xml=xml, node_copy=copy)
+        guest, stored, copy = cluster_definition.read_definition(agent)
+        return Definition(guest=guest, xml=stored.xml, node_copy=copy, passwords=stored.passwords)
     return _read_from_libvirt(agent)
+
+
+def read_for_start(agent: VirtualDomain) -> Definition:
+    """Return the definition with its passwords in the text. That needs lxml, which no monitor or stop loads."""
+    definition = read_definition(agent)
+    if not definition.passwords:
+        return definition
+    from kvmha.tools.domain import graphics_passwords
+
+    return definition.replace(xml=graphics_passwords.put_back(definition.xml, definition.passwords))
 
 
 def restart_error(agent: VirtualDomain, guest: GuestIdentity) -> str:

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from kvmha.policy.guests.guest import GuestIdentity
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.definition import Definition
-    from kvmha.tools.libvirt import Libvirt
+    from kvmha.tools.libvirt import LocalLibvirt
 
 LOOK_LIMIT = 5.0
 """Seconds to find out whether a path exists."""
@@ -155,7 +155,7 @@ def _overlay_error(agent: VirtualDomain) -> str:
     return "backingfile: AppArmor allows no image below /etc, beside config (move config to /var/lib/libvirt/images)"
 
 
-def check_domain(libvirt: Libvirt, definition: Definition) -> None:
+def check_domain(libvirt: LocalLibvirt, definition: Definition) -> None:
     """Raise OcfError if libvirt's state forbids that the cluster starts the guest. Raises LibvirtError."""
     from kvmha.tools.domain import forgets_tpm
 
@@ -185,7 +185,7 @@ def check_domain(libvirt: Libvirt, definition: Definition) -> None:
         )
 
 
-def _check_owner(libvirt: Libvirt, guest: GuestIdentity) -> None:
+def _check_owner(libvirt: LocalLibvirt, guest: GuestIdentity) -> None:
     """Raise OcfError if another domain has the guest's name or UUID: libvirt would refuse it too, less clearly."""
     if not guest.uuid:
         return

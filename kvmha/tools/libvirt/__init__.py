@@ -46,6 +46,7 @@ __all__ = [
     "LibvirtMissing",
     "LibvirtSilent",
     "LibvirtUnreachable",
+    "LocalLibvirt",
     "Migration",
     "MigrationRefused",
     "Progress",
@@ -102,8 +103,8 @@ class Size(Record):
     """The most that it may take, as virsh dominfo has it under "Max memory"."""
 
 
-class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObjects):
-    """A hypervisor."""
+class LocalLibvirt(GuestMigration, StartObjects):
+    """What an agent needs of its own node's hypervisor. It has no way round a dead link."""
 
     def domain(self, guest: GuestIdentity, limit: float = CALL_LIMIT) -> Domain | None:
         """Return what libvirt knows of a guest, active or not; None if it says that there is no such domain."""
@@ -390,6 +391,10 @@ class Libvirt(NodeQueries, ProcessorQueries, NodeFiles, GuestMigration, StartObj
             return parse_counters(stats[0][1], time.monotonic()) if stats else None
 
         return self._call(query)
+
+
+class Libvirt(LocalLibvirt, NodeQueries, ProcessorQueries, NodeFiles):
+    """The hypervisor of any node, with the questions about that node."""
 
 
 def _count_unanswered_s(libvirt: Any, domain: Any) -> int:

@@ -52,18 +52,21 @@ class LibvirtMissing(LibvirtUnreachable, CommandMissing):
     """The binding is not installed."""
 
 
-class Connection:
-    """One connection to a hypervisor, made at the first question."""
+class DirectConnection:
+    """One connection to a hypervisor, made at the first question, at the URI as it is."""
 
     is_read_only = False
     """Whether it uses the socket that everybody on this node may use."""
 
     def __init__(self, host: Host, uri: str, time_left: Callable[[], float]) -> None:
-        """``left`` tells at any time how many seconds the caller still has."""
+        """``time_left`` tells at any time how many seconds the caller still has."""
         self._host = host
         self._uri = uri
         self._left = time_left
         self._connection: Any = None
+
+    def _choose_uri(self) -> str:
+        return self._uri
 
     def _on_domain(
         self, guest: GuestIdentity, act: Callable[[Any, Any], T], limit: float | None = CALL_LIMIT
@@ -90,7 +93,7 @@ class Connection:
             try:
                 if self._connection is None:
                     open_connection = libvirt.openReadOnly if self.is_read_only else libvirt.open
-                    self._connection = open_connection(with_detour(self._host, self._uri))
+                    self._connection = open_connection(self._choose_uri())
                 return act(libvirt, self._connection)
             except libvirt.libvirtError as error:
                 raise _translate_error(libvirt, error, self._connection) from None
@@ -106,6 +109,13 @@ class Connection:
         except LibvirtUnreachable:
             self._connection = None
             raise
+
+
+class Connection(DirectConnection):
+    """A connection that may lead to another node: it takes another link if the usual one is dead."""
+
+    def _choose_uri(self) -> str:
+        return with_detour(self._host, self._uri)
 
 
 def with_detour(host: Host, uri: str) -> str:
@@ -186,12 +196,10 @@ def _translate_error(libvirt: Any, error: Any, connection: Any) -> LibvirtError:
         libvirt.VIR_ERR_SYSTEM_ERROR,
         libvirt.VIR_ERR_RPC,
         libvirt.VIR_ERR_AUTH_UNAVAILABLE,
-    )
-    remote = (libvirt.VIR_FROM_RPC, libvirt.VIR_FROM_REMOTE)
-    if error.get_error_code() in lost and error.get_error_domain() in remote:
-        return LibvirtLost(f"is not reachable: {message}")
-    if error.get_error_code() == libvirt.VIR_ERR_INTERNAL_ERROR and error.get_error_domain() in remote:
         # "client socket is closed" and its kin.
+        libvirt.VIR_ERR_INTERNAL_ERROR,
+    )
+    if error.get_error_code() in lost and error.get_error_domain() in (libvirt.VIR_FROM_RPC, libvirt.VIR_FROM_REMOTE):
         return LibvirtLost(f"is not reachable: {message}")
     return LibvirtError(f"says: {message}")
 

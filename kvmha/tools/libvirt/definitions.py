@@ -6,7 +6,7 @@ from typing import Any
 
 from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.record import Record
-from kvmha.tools.libvirt.connection import find_domain
+from kvmha.tools.libvirt.connection import Connection, find_domain
 from kvmha.tools.libvirt.migration import remove_mark, remove_note
 from kvmha.tools.libvirt.start_objects import StartObjects
 
@@ -26,7 +26,7 @@ class KeptDomain(Record):
     """The names of the snapshots that libvirt knows of it."""
 
 
-class Definitions(StartObjects):
+class Definitions(StartObjects, Connection):
     """Domains and their definitions."""
 
     def domain_names(self) -> tuple[str, ...]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from kvmha.policy.guests.guest import GUEST_MARK, NO_ROOM_MARK, SHUTDOWN_MARK
 from kvmha.record import Record
-from kvmha.tools.libvirt.connection import Connection, LibvirtError, find_domain
+from kvmha.tools.libvirt.connection import DirectConnection, LibvirtError, find_domain
 from kvmha.tools.libvirt.states import BACKUP, MIGRATION_OPERATIONS, guest_state, job_name
 
 TYPE_CHECKING = False
@@ -102,7 +102,7 @@ class Migration(Record):
     """More of libvirt's parameters: numbers, texts and tuples of texts, by libvirt's names."""
 
 
-class GuestMigration(Connection):
+class GuestMigration(DirectConnection):
     """What a migration needs of libvirt."""
 
     def abort_job(self, guest: GuestIdentity) -> None:
@@ -172,7 +172,7 @@ class GuestMigration(Connection):
         """Move a guest live, and return when it runs on the target; ``watch`` is called twice a second meanwhile.
 
         Raises LibvirtSilent when that takes longer than ``timeout`` seconds; the migration then still goes on, and ends
-        with us unless the request says PEER2PEER. Raises MoveRefused if the target is known not to have run the guest.
+        with us unless the request says PEER2PEER. Raises MigrationRefused if the target has certainly not run it.
         """
 
         def move(libvirt: Any, connection: Any) -> None:
@@ -187,7 +187,7 @@ class GuestMigration(Connection):
             if flags & libvirt.VIR_MIGRATE_PEER2PEER:
                 domain.migrateToURI3(request.target_uri, wishes, flags)
                 return
-            # Without an event loop no keepalive runs on it (virConnectSetKeepAlive). That is wanted: see moving.
+            # Without an event loop no keepalive runs on it (virConnectSetKeepAlive). That is wanted: see migrate_to.py.
             target = libvirt.open(request.target_uri)
             try:
                 domain.migrate3(target, wishes, flags)

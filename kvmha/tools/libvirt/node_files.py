@@ -96,10 +96,10 @@ class NodeFiles(Connection):
     ) -> CopyResult:
         """Make a file on the node from an open one here, its folder too if need be.
 
-        ``owner`` is mode, user and group. ``on_made`` is called once the file is there, ``on_bytes`` is told how far it
-        is: both in another thread, and the second ends it by raising Stopped, which removes the file. ``watch`` is
-        called twice a second meanwhile, in the caller's own thread, and gives it up by raising anything. A file that is
-        there already is a LibvirtError.
+        ``owner`` is mode, user and group. ``on_created`` is called once the file is there, and ``on_progress`` with the
+        bytes so far, both in another thread; if the second raises CopyCancelled, the file is removed. ``watch`` is
+        called twice a second in the caller's thread, and gives the copy up by raising anything. Raises LibvirtError,
+        also for a file that is there already.
         """
         folder, name = os.path.split(path)
         size = os.fstat(fd).st_size

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.record import Record
-from kvmha.tools.libvirt.connection import Connection, LibvirtError
+from kvmha.tools.libvirt.connection import DirectConnection, LibvirtError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class Verdict(Record):
         return self.is_mistake or self.is_absence
 
 
-class StartObjects(Connection):
+class StartObjects(DirectConnection):
     """Questions that change nothing."""
 
     def judge_definition(self, xml: str) -> Verdict:

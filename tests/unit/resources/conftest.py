@@ -37,4 +37,5 @@ def libvirt(host, monkeypatch) -> FakeLibvirt:
     """Return the libvirt of that machine, in the place of the real one."""
     fake = FakeLibvirt(host)
     monkeypatch.setattr("kvmha.tools.libvirt.Libvirt", fake)
+    monkeypatch.setattr("kvmha.tools.libvirt.LocalLibvirt", fake)
     return fake

@@ -12,7 +12,7 @@ import contextlib
 
 from kvmha.host import CommandError, Host
 from kvmha.ocf import state_file
-from kvmha.policy.backups.disk_snapshots import IMAGE_PREFIX
+from kvmha.policy.guests.guest import IMAGE_PREFIX
 from kvmha.storage.guest_user import launcher_for
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.libvirt import hook

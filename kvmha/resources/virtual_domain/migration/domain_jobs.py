@@ -15,7 +15,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.guests.guest import GuestIdentity
     from kvmha.resources.virtual_domain import VirtualDomain
-    from kvmha.tools.libvirt import Libvirt
+    from kvmha.tools.libvirt import LocalLibvirt
 
 ABORT_LIMIT = 10.0
 """Seconds for an aborted backup to end."""
@@ -26,7 +26,7 @@ SHARE = 1 / 3
 INTERVAL = 0.5
 
 
-def clear_jobs(agent: VirtualDomain, guest: GuestIdentity, target: str, libvirt: Libvirt) -> None:
+def clear_jobs(agent: VirtualDomain, guest: GuestIdentity, target: str, libvirt: LocalLibvirt) -> None:
     """Abort a guest's backup, or wait for another job to end, so that it can migrate. Raises OcfError if it cannot."""
     deadline = agent.host.now() + agent.time_left() * SHARE
     is_logged = False
@@ -77,7 +77,7 @@ def monitor_backup(agent: VirtualDomain, guest: GuestIdentity) -> int | None:
     return agent.degraded(f"{paused}, and was resumed without its backup")
 
 
-def _query_jobs(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> MigrationBlockers:
+def _query_jobs(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> MigrationBlockers:
     try:
         return libvirt.migration_blockers(guest)
     except LibvirtError as error:
@@ -86,7 +86,7 @@ def _query_jobs(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) ->
         return MigrationBlockers()
 
 
-def _abort_backup(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> bool:
+def _abort_backup(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> bool:
     """Abort a backup, and resume the guest if an I/O error has paused it; tell whether the backup is gone."""
     deadline = agent.host.now() + min(ABORT_LIMIT, agent.time_left() * SHARE)
     refusal = ""

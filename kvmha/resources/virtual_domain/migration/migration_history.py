@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from kvmha.policy.migration_prediction import MigrationMeans
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.migration.migration_control import MigrationControl
-    from kvmha.tools.libvirt import Libvirt, Progress
+    from kvmha.tools.libvirt import Libvirt, LocalLibvirt, Progress
     from kvmha.tools.linux.proc_net import TcpSegments
 
 FAILURE_FILE = "migration-failure"
@@ -78,7 +78,7 @@ def touched_memory_mib(host: Host, guest: GuestIdentity) -> float | None:
     return touched_kib / 1024 if touched_kib is not None else None
 
 
-def gather_inputs(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> MigrationInputs:
+def gather_inputs(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> MigrationInputs:
     """Return what is known of a guest before its migration. Never raises, as nothing depends on it."""
     past = read(agent.host, agent.env.instance)
     touched_mib = touched_memory_mib(agent.host, guest)

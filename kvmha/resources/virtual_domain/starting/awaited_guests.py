@@ -5,9 +5,8 @@ from __future__ import annotations
 from functools import partial
 
 from kvmha.ocf import codes
-from kvmha.policy.guests.guest_state import AWAKE
+from kvmha.policy.guests.guest_state import AWAKE, WAIT_LIMIT_S
 from kvmha.policy.guests.service_check import is_address
-from kvmha.policy.guests.start_order import WAIT_LIMIT_S
 from kvmha.resources.virtual_domain.migration import migration_parameters
 from kvmha.resources.virtual_domain.monitoring import service_probes
 from kvmha.resources.virtual_domain.starting import peer_check

@@ -16,7 +16,7 @@ from kvmha.ocf.agent import OcfError
 from kvmha.policy.guests import start_checks
 from kvmha.policy.networks.vlan_bridges import find_needed
 from kvmha.resources.virtual_domain import validation
-from kvmha.resources.virtual_domain.definition import parse_file
+from kvmha.resources.virtual_domain.definition import parse_file, read_for_start
 from kvmha.resources.virtual_domain.disks import disk_record, node_disks
 from kvmha.resources.virtual_domain.starting import node_memory, peer_check
 from kvmha.storage.disks import find_disks, find_drbd_minor
@@ -70,7 +70,7 @@ class DryStart:
     def _read_definition(self) -> Definition | None:
         path = self._agent.param("config")
         if not path or not self._is_awaited(path):
-            return self._agent.read_definition()
+            return read_for_start(self._agent)
         xml = sys.stdin.buffer.read()
         return parse_file(path, xml) if xml else None
 

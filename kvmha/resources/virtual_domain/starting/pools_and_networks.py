@@ -10,10 +10,10 @@ from kvmha.tools.libvirt import LibvirtError
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.resources.virtual_domain import VirtualDomain
-    from kvmha.tools.libvirt import Libvirt
+    from kvmha.tools.libvirt import LocalLibvirt
 
 
-def prepare_resources(agent: VirtualDomain, libvirt: Libvirt, xml: str) -> None:
+def prepare_resources(agent: VirtualDomain, libvirt: LocalLibvirt, xml: str) -> None:
     """Have the libvirt of that connection know a definition's volumes, which another node may have made.
 
     With start_resources its pools and networks are started first. Raises OcfError.

@@ -11,7 +11,7 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.guests.guest_state import WAIT_META
 from kvmha.resources.virtual_domain import firmware, guest_name, validation
-from kvmha.resources.virtual_domain.definition import parse_domain, record_known_guest
+from kvmha.resources.virtual_domain.definition import parse_domain, read_for_start, record_known_guest
 from kvmha.resources.virtual_domain.disks import disk_record, overlay
 from kvmha.resources.virtual_domain.libvirt_retry import RETRY_INTERVAL, retry_of_action
 from kvmha.resources.virtual_domain.migration import disk_copy_state
@@ -129,7 +129,7 @@ class GuestStart:
         try:
             if not agent.param("definition"):
                 return peer_check.query_cluster(agent), self.retry.call(agent.read_definition)
-            calls: list[Callable[[], object]] = [lambda: peer_check.query_cluster(agent), agent.read_definition]
+            calls: list[Callable[[], object]] = [lambda: peer_check.query_cluster(agent), lambda: read_for_start(agent)]
             answers: list[Any] = self.host.call_in_parallel(calls, what="the cluster", timeout=agent.time_left())
             for answer in answers:
                 if isinstance(answer, BaseException):

@@ -16,8 +16,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandTimeout, Host
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.env import OcfEnv
-from kvmha.policy.guests.guest_state import WAIT_FILE
-from kvmha.policy.guests.start_order import WAIT_LIMIT_S
+from kvmha.policy.guests.guest_state import WAIT_FILE, WAIT_LIMIT_S
 from kvmha.store.attributes import START_WAIT
 from kvmha.tools.libvirt import import_binding
 from kvmha.tools.pacemaker import attrd_updater

@@ -9,7 +9,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.guests.guest import GuestIdentity
     from kvmha.resources.virtual_domain import VirtualDomain
-    from kvmha.tools.libvirt import Libvirt
+    from kvmha.tools.libvirt import LocalLibvirt
 
 COMMAND_LIMIT = 10.0
 """Seconds for one read or write in the cluster."""
@@ -18,7 +18,7 @@ RESERVE = 5.0
 """Seconds kept for the end of the action; with no more than that left, nothing is written."""
 
 
-def write(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> None:
+def write(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> None:
     """Write the utilization attributes that the parameters ask for; a failure is only logged."""
     names = {
         "autoset_utilization_cpu": "cpu",

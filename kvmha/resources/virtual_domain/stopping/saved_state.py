@@ -23,7 +23,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.policy.guests.guest import GuestIdentity
     from kvmha.resources.virtual_domain import VirtualDomain
-    from kvmha.tools.libvirt import Libvirt
+    from kvmha.tools.libvirt import LocalLibvirt
 
 FILE_LIMIT = 10.0
 """Seconds that a file operation may take: the files are shared, and a server may be away."""
@@ -32,7 +32,7 @@ SYNC_LIMIT = 20.0
 """Seconds for csync2, which talks to all nodes."""
 
 
-def definition_digest(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> str:
+def definition_digest(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> str:
     """Return the digest of a started guest's definition; empty if the definition is not saved at its stop."""
     if not saves_definition(agent):
         return ""
@@ -43,7 +43,7 @@ def definition_digest(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvi
         return ""
 
 
-def before_stop(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> None:
+def before_stop(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> None:
     """Save what a running guest would lose by a stop or migration; errors are logged, and do not stop anything."""
     try:
         if agent.param("snapshot") and guest.name:
@@ -58,14 +58,14 @@ def before_stop(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) ->
         agent.report.log(f"{guest.label}: cannot save its definition: {error}", warning=True)
 
 
-def after_end(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> None:
+def after_end(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> None:
     """Save the edit of a guest that has run here and has ended by itself. Raises OcfError, CommandError, OSError."""
     started = agent.read_started()
     if saves_definition(agent) and started is not None and not started.is_starting:
         _save_definition(agent, guest, libvirt)
 
 
-def save_instead(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> bool:
+def save_instead(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> bool:
     """Save the guest's memory instead of a shutdown; tell whether it is saved and has ended."""
     if not agent.param("snapshot") or agent.param("force_stop"):
         return False
@@ -98,7 +98,7 @@ def save_instead(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -
 # ----------------------------------------------------------- the way back, at a start
 
 
-def take_memory_state(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> str:
+def take_memory_state(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> str:
     """Reserve the saved state from which a guest continues; return its path, or nothing if there is none.
 
     Raises OcfError for a state that is not the guest's, LibvirtError if libvirt does not answer.
@@ -141,7 +141,7 @@ def remove_used(agent: VirtualDomain, taken: str) -> None:
         agent.report.log(f"{taken} was not removed, and will not be used again: {error}", warning=True)
 
 
-def _finish_save(agent: VirtualDomain, libvirt: Libvirt, draft: str, state: str) -> None:
+def _finish_save(agent: VirtualDomain, libvirt: LocalLibvirt, draft: str, state: str) -> None:
     """Complete an interrupted save: give the state its final name, or remove it if it is incomplete."""
     try:
         libvirt.saved_definition(draft)
@@ -155,7 +155,7 @@ def _finish_save(agent: VirtualDomain, libvirt: Libvirt, draft: str, state: str)
     _rename(agent, draft, state)
 
 
-def _check_state(libvirt: Libvirt, guest: GuestIdentity, path: str) -> None:
+def _check_state(libvirt: LocalLibvirt, guest: GuestIdentity, path: str) -> None:
     """Raise OcfError unless a saved state is the guest's."""
     try:
         saved = parse_identity(libvirt.saved_definition(path).encode())
@@ -181,7 +181,7 @@ def saves_definition(agent: VirtualDomain) -> bool:
     return bool(is_asked and agent.param("config"))
 
 
-def renew_persistent(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> None:
+def renew_persistent(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> None:
     """Replace a persistent definition that is older than the file: the next virsh edit would begin from it."""
     if not saves_definition(agent):
         return
@@ -195,7 +195,7 @@ def renew_persistent(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvir
         agent.report.log(f"{guest.label}: cannot renew its persistent definition: {error}", warning=True)
 
 
-def is_persistent_saved(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> bool:
+def is_persistent_saved(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> bool:
     """Tell whether the file holds a guest's persistent definition, which then has to migrate with it.
 
     Otherwise the target would save the running guest's definition over an edit that waits for a restart.
@@ -224,7 +224,7 @@ def _take_over_disks(agent: VirtualDomain, guest: GuestIdentity) -> None:
         stop_helper.run(agent, stop_helper.FOLLOW_DISKS, timeout=timeout, name=guest.name, uuid=guest.uuid)
 
 
-def _save_definition(agent: VirtualDomain, guest: GuestIdentity, libvirt: Libvirt) -> None:
+def _save_definition(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> None:
     """Write the guest's next definition over its file if it changed. Raises OcfError, CommandError, OSError."""
     path = agent.param("config")
     domain = libvirt.domain(guest)

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
     from kvmha.policy.guests.guest import GuestIdentity, GuestState
     from kvmha.resources.virtual_domain import VirtualDomain
-    from kvmha.tools.libvirt import Libvirt
+    from kvmha.tools.libvirt import LocalLibvirt
 
     T = TypeVar("T")
 
@@ -224,7 +224,7 @@ class GuestStop:
         if not self.is_forced and not self._save_memory():
             self._shut_down(domain.seen)
 
-    def _save_before_stop(self, libvirt: Libvirt) -> None:
+    def _save_before_stop(self, libvirt: LocalLibvirt) -> None:
         """Save what the guest would lose by stopping, once."""
         if any(self.agent.param(name) for name in SAVE_PARAMETERS) and not self._has_saved:
             self._has_saved = True

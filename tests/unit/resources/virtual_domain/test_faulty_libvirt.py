@@ -675,6 +675,7 @@ def test_stop_never_succeeds_while_the_guest_has_a_process(
     host = FakeHost()
     libvirt = FakeLibvirt(host)
     monkeypatch.setattr("kvmha.tools.libvirt.Libvirt", libvirt)
+    monkeypatch.setattr("kvmha.tools.libvirt.LocalLibvirt", libvirt)
     monkeypatch.setattr("kvmha.ocf.report.Report.log", lambda self, text, warning=False: None)
     guest = libvirt.run_guest()
     libvirt.trouble = {method: kind for method, kind in trouble.items() if kind}

@@ -253,6 +253,7 @@ def test_the_hypervisor_that_is_asked_is_always_one(host, libvirt, config, given
         return libvirt(host, uri, left)
 
     monkeypatch.setattr("kvmha.tools.libvirt.Libvirt", connect)
+    monkeypatch.setattr("kvmha.tools.libvirt.LocalLibvirt", connect)
     assert call(host, "monitor", hypervisor=given) == codes.NOT_RUNNING
     assert call(host, "stop", hypervisor=given) == codes.SUCCESS
     libvirt.run_guest()
