@@ -117,7 +117,7 @@ def _make_letter_readable(letter: str) -> str:
 
 
 def find_programs(host: Host) -> list[str]:
-    """Return the programs, in the order of their names.
+    """Return the executable programs, in the order of their names.
 
     Other names, as of files that an editor or a package leaves, are skipped (run-parts(8): letters, digits, underscores
     and hyphens).
@@ -125,13 +125,8 @@ def find_programs(host: Host) -> list[str]:
     return [
         f"{ALERT_PROGRAMS.path}/{name}"
         for name in sorted(ALERT_PROGRAMS.list_entries(host))
-        if _is_plain(name) and _is_executable(host, name)
+        if _is_plain(name) and host.which(f"{ALERT_PROGRAMS.path}/{name}") is not None
     ]
-
-
-def _is_executable(host: Host, name: str) -> bool:
-    """Tell whether a file can be executed; a README cannot."""
-    return host.which(f"{ALERT_PROGRAMS.path}/{name}") is not None
 
 
 def _is_plain(name: str) -> bool:

@@ -25,7 +25,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, NoReturn
 
 from kvmha import alert
-from kvmha.alert import Alert, boot_loop, transient_standby
+from kvmha.alert import boot_loop, transient_standby
 from kvmha.errors import UserError
 from kvmha.host import NOTE_LIMIT_S, CommandError, Host
 from kvmha.nodes import own_name
@@ -314,8 +314,7 @@ def _power_on_noted(host: Host, node: str, timeout: float, *, is_dry_run: bool) 
 
 
 def _send_alert(host: Host, node: str, error: str) -> None:
-    sentence = f"{node}: fenced, and cannot be switched on again: {error}"
-    alert.send(host, Alert(kind="power-on-failed", subject=node, sentence=sentence), seconds=QUERY_TIMEOUT_S)
+    alert.tell(host, "power-on-failed", node, f"{node}: fenced, and cannot be switched on again: {error}")
 
 
 def main() -> NoReturn:

@@ -10,12 +10,11 @@ from kvmha.lab import image, redfish, uml, vagrant, vagrant_box
 from kvmha.lab.plan import CONTAINER, SIZES, UML, VAGRANT, LabPlan, cache_folder
 from kvmha.policy.values.units import GIB, KIB, MIB
 from kvmha.tools.linux.meminfo import parse_meminfo
+from kvmha.tools.pacemaker import CIB_FILE
 
 NODE_MEMORY = GIB
 LAB_SPACE = GIB
 
-CIB_COPY = "/var/lib/pacemaker/cib/cib.xml"
-"""Not imported from the cluster's modules, which need libraries that most verbs of the lab do not."""
 
 COMMANDS = {
     "mmdebstrap": "mmdebstrap",
@@ -48,7 +47,7 @@ RACK_COMMANDS = {"snmpd": "snmpd", "openssl": "openssl", "ss": "iproute2"}
 
 def cluster_node_error(host: Host) -> str | None:
     """Return why no lab is made on this machine if it is a node of a cluster in use; Debian's own has no resource."""
-    if host.exists(CIB_COPY) and "<primitive" in host.read(CIB_COPY):
+    if host.exists(CIB_FILE) and "<primitive" in host.read(CIB_FILE):
         return "this machine is a node of a cluster, and a lab has well-known passwords (use another machine)"
     return None
 

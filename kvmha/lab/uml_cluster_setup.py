@@ -14,8 +14,7 @@ from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.lab.image import Progress
 from kvmha.lab.plan import LabError
 from kvmha.tools.drbd import shared_secret
-from kvmha.tools.pacemaker import first_cib
-from kvmha.tools.pacemaker.cib_names import CIB_FILE
+from kvmha.tools.pacemaker import CIB_FILE, first_cib
 
 if TYPE_CHECKING:
     from kvmha.lab.lab import Lab

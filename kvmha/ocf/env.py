@@ -36,6 +36,11 @@ class OcfEnv(Record):
     """Its daemons and tools name their version of OCF, also for meta-data. ocf-tester does not."""
 
     @property
+    def resource(self) -> str:
+        """The resource's id in the configuration: the instance without its number."""
+        return self.instance.partition(":")[0]
+
+    @property
     def is_probe(self) -> bool:
         """Tell whether this is a probe, which asks whether the resource runs here, and not how well."""
         return self.action == "monitor" and not self.interval

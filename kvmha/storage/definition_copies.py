@@ -20,7 +20,7 @@ from kvmha.record import Record, plain
 from kvmha.store.attributes import DEFINITIONS_SEAL
 from kvmha.store.blocks import COPIED, DEFINITIONS, PLACES
 from kvmha.store.files import DEFINITION_COPY
-from kvmha.tools.pacemaker import guest_definitions, node_attributes
+from kvmha.tools.pacemaker import CIB_FOLDER, guest_definitions, node_attributes
 from kvmha.tools.pacemaker.guest_definitions import DefinitionsError, StoredDefinition
 
 TYPE_CHECKING = False
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from kvmha.host import Host
 
 
-SAVED_FOLDER = "/var/lib/pacemaker/cib"
 SAVED_FILE = re.compile(r"cib\.xml|cib-[0-9]+\.raw")
 
 SAVE_S = 2.0
@@ -198,8 +197,8 @@ def _wait_for_saved(host: Host, copy: NodeCopy, live: Configuration) -> dict[tup
     if copy.version < live.version:
         for _ in host.poll(SAVE_S, 0.5):
             with contextlib.suppress(OSError, ValueError):
-                names = filter(SAVED_FILE.fullmatch, host.list_names(SAVED_FOLDER))
-                texts = (host.read_bytes(f"{SAVED_FOLDER}/{name}", DEFINITION_COPY.most_bytes) for name in names)
+                names = filter(SAVED_FILE.fullmatch, host.list_names(CIB_FOLDER))
+                texts = (host.read_bytes(f"{CIB_FOLDER}/{name}", DEFINITION_COPY.most_bytes) for name in names)
                 saved = {version: text for text in texts if (version := _parse_version(text))}
             if _reaches(saved, live):
                 break

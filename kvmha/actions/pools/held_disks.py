@@ -22,7 +22,7 @@ from kvmha.nodes.calls import Call, Named, Nothing
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.drbd.replica import Replica
 from kvmha.remedy import about, advise
-from kvmha.resources.drbd import held_role
+from kvmha.resources.drbd import held_mark, held_role
 from kvmha.store.attributes import HELD_ROLE
 from kvmha.tools import drbd
 from kvmha.tools.domain.disks import Disk
@@ -240,7 +240,7 @@ def _answer_release(host: Host, resource: Named) -> Nothing:
 @LEASE.answered_by
 def _serve_lease(host: Host, resource: Named) -> Nothing:
     """Hold a resource until the file of its lease is removed or no longer touched, or the caller has gone."""
-    path = f"{held_role.lock_path(resource.name)}-{os.getpid()}"
+    path = f"{held_mark.lock_path(resource.name)}-{os.getpid()}"
     with Interruptible(), hold(host, [resource.name]):
         host.write(path, "")
         try:

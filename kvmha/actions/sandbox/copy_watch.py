@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable
 
 from kvmha.actions.guest_data import live_cluster
-from kvmha.cluster.state import cluster_source, node_facts
+from kvmha.cluster.state import cluster_source
 from kvmha.errors import UserError
 from kvmha.host import SIGKILL, CommandError, Host
 from kvmha.nodes import own_name
@@ -19,6 +19,7 @@ from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.store.files import RESERVED_MEMORY
 from kvmha.tools.linux import capacity
 from kvmha.tools.nbd import nbdkit
+from kvmha.tools.pacemaker import CIB_FILE
 from kvmha.tools.pacemaker.cib import holds
 from kvmha.tools.qemu import qemu_memory, qemu_process
 
@@ -167,14 +168,14 @@ class ProofWatch(CopyWatch):
     def _read_change(self) -> float:
         """Return when the cluster's configuration changed last; Pacemaker then rewrites this node's copy."""
         try:
-            return self._host.changed_at(node_facts.CIB_COPY)
+            return self._host.changed_at(CIB_FILE)
         except OSError:
             return 0.0
 
     def _are_guests_moved(self) -> bool:
         """Tell whether the copy has the constraint of a move, which may be over before the cluster is gathered."""
         try:
-            return holds.MOVE_PREFIX in self._host.read(node_facts.CIB_COPY)
+            return holds.MOVE_PREFIX in self._host.read(CIB_FILE)
         except OSError:
             return False
 

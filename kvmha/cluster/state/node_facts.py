@@ -65,9 +65,6 @@ UNITS = (
 DEFAULT_PAGE_KIB = 2048
 """The size of huge pages where a definition names none: that of most hosts."""
 
-CIB_COPY = "/var/lib/pacemaker/cib/cib.xml"
-"""The configuration as Pacemaker last wrote it to disk, for a node on which it does not run."""
-
 
 def gather_node(
     host: Host, node: str, guests: Mapping[str, Mapping[str, str]], secret_files: Iterable[str] = ()

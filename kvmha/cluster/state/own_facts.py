@@ -20,6 +20,7 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.pacemaker import CIB_FILE
 
 
 @NODE_FACTS.answered_by
@@ -67,9 +68,9 @@ def read_configuration(host: Host, conf: str | None, cib: str | None) -> Facts:
     """Return the configuration of the cluster as this node has it, without facts of nodes."""
     if conf is None and host.exists(corosync_conf.PATH):
         conf = host.read(corosync_conf.PATH)
-    if cib is None and host.exists(node_facts.CIB_COPY):
+    if cib is None and host.exists(CIB_FILE):
         # A node on which Pacemaker does not run still has its last configuration.
-        cib = host.read(node_facts.CIB_COPY)
+        cib = host.read(CIB_FILE)
     return facts_from_files(conf=conf, cib=cib)
 
 

@@ -13,8 +13,7 @@ from kvmha.host import Host
 from kvmha.remedy import about, advise
 from kvmha.store.attributes import UNWRITABLE
 from kvmha.tools.linux import unwritable_folders
-from kvmha.tools.pacemaker import node_attributes
-from kvmha.tools.pacemaker.cib_names import CIB_FILE
+from kvmha.tools.pacemaker import CIB_FILE, node_attributes
 
 OUTDATED = "outdated"
 

@@ -9,13 +9,12 @@ from kvmha.actions.admission.author import Author
 from kvmha.actions.admission.definition import list_uuids, refuse_taken_uuid
 from kvmha.cluster.description import guest_sizes
 from kvmha.cluster.description.fields import ClusterDescription
-from kvmha.cluster.state.node_facts import CIB_COPY
 from kvmha.errors import UserError
 from kvmha.features.apply import apply_plan
 from kvmha.host import Host
 from kvmha.store.blocks import DEFINITIONS
 from kvmha.tools.domain import graphics_passwords
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import CIB_FILE, cib
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 
@@ -49,7 +48,7 @@ def read_definitions(
 def _refuse_stopped_cluster(host: Host) -> None:
     """Raise UserError if the cluster keeps definitions and is stopped on this node: guests would get new UUIDs."""
     try:
-        saved = host.read_bytes(CIB_COPY, cib.MAX_BYTES)
+        saved = host.read_bytes(CIB_FILE, cib.MAX_BYTES)
     except (OSError, ValueError):
         return
     if DEFINITIONS.place.encode() in saved and apply_plan.read_live_cib(host) is None:

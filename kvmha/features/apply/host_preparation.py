@@ -13,7 +13,6 @@ from kvmha import running_command
 from kvmha.actions.guest_config.restart_maintenance import SETUP_LOCK
 from kvmha.cluster.description import node_files, render
 from kvmha.cluster.description.fields import ClusterDescription
-from kvmha.cluster.state.node_facts import CIB_COPY
 from kvmha.errors import ObjectionsError
 from kvmha.features.apply import (
     certificates,
@@ -35,11 +34,12 @@ from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 from kvmha.store import decision_journal
 from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.pacemaker import CIB_FILE
 from kvmha.tools.packages import package_names
 
 STOP_CLUSTER = f"""\
 set -e
-! grep -qs '<primitive' {CIB_COPY} || {{ echo 'its cluster has resources now, and is left alone' >&2; exit 1; }}
+! grep -qs '<primitive' {CIB_FILE} || {{ echo 'its cluster has resources now, and is left alone' >&2; exit 1; }}
 systemctl stop pacemaker
 systemctl stop corosync
 """

@@ -7,7 +7,6 @@ import hashlib
 from collections.abc import Iterable
 from typing import Final, Literal
 
-from kvmha.cluster.state.node_facts import CIB_COPY
 from kvmha.errors import UserError
 from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.root_shell import RootShell
@@ -17,7 +16,7 @@ from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.files import FIREWALL_RULES, JOINING
 from kvmha.tools import drbd
 from kvmha.tools.corosync import corosync_conf
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import CIB_FILE, cib
 from kvmha.tools.pacemaker.cib import configuration_items
 
 AUTHORITY = "/etc/pki/CA/cacert.pem"
@@ -34,7 +33,7 @@ uname -n | tell name
 cat {corosync_conf.PATH} | tell conf
 dpkg-query --show --showformat='${{Conffiles}}' corosync | tell conffiles
 sha256sum </etc/corosync/authkey | tell key
-head -c 100000 {CIB_COPY} | tell cib
+head -c 100000 {CIB_FILE} | tell cib
 cat {JOINING.path} | tell mark
 head -c 1 {FIREWALL_RULES.path} | tell firewall
 for unit in corosync corosync-qdevice firewalld pacemaker pcsd sbd; do
@@ -101,7 +100,7 @@ class HostSurvey(Record):
         """Return why a FOREIGN host is left alone."""
         remedy = advise("pcs cluster destroy", node=self.node, place=f"on {self.node}", condition="if nobody needs it:")
         if not self.conf:
-            return with_remedy(f"{self.node}: has the configuration of an earlier cluster: {CIB_COPY}", remedy)
+            return with_remedy(f"{self.node}: has the configuration of an earlier cluster: {CIB_FILE}", remedy)
         if self.is_conf_of_package:
             return with_remedy(f"{self.node}: its cluster {self.cluster} has resources or settings", remedy)
         return with_remedy(f"{self.node}: in another cluster: {self.cluster or 'without a name'}", remedy)

@@ -21,9 +21,8 @@ from kvmha.policy.backups.renamed_backups import split_by_guest
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.sites.site import describe_pulled
 from kvmha.policy.values.units import DAY_S, HOUR_S
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import CIB_FILE, cib
 from kvmha.tools.pacemaker.cib import site_records
-from kvmha.tools.pacemaker.cib_names import CIB_FILE
 from kvmha.tools.restic import NotRemovedError, Restic, format_time
 
 DOUBT_S = 3 * DAY_S

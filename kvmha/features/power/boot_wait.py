@@ -27,8 +27,7 @@ from kvmha.policy.maintenance import cold_start
 from kvmha.store.files import COLD_START, SHUTDOWN_REQUEST
 from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_cpgtool
-from kvmha.tools.pacemaker import cluster_report
-from kvmha.tools.pacemaker.cib_names import CIB_FILE
+from kvmha.tools.pacemaker import CIB_FILE, cluster_report
 from kvmha.tools.systemd import systemctl
 
 END_FILE = f"{COLD_START.path}.end"

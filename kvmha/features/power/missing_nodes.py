@@ -17,8 +17,7 @@ from kvmha.remedy import about
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.corosync.corosync_quorumtool import Votes
 from kvmha.tools.fencing.fence_agent import STATUS
-from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib_names import CIB_FILE
+from kvmha.tools.pacemaker import CIB_FILE, cib
 
 DEVICE_ERRORS = (CommandError, OSError, ValueError)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.host import CommandError, Completed, Host
+from kvmha.tools.pacemaker import CIB_FILE
 
 STATUS_FILES = "/run/libvirt/qemu/*.xml"
 
@@ -15,7 +16,7 @@ class Observer:
     def __init__(self, host: Host) -> None:
         self.host = host
         self.now = int(host.wall_clock())
-        self.cib = self.read("/var/lib/pacemaker/cib/cib.xml")
+        self.cib = self.read(CIB_FILE)
         self.cib_version = self.cib.partition("\n")[0]
         self._answers: dict[tuple[str, ...], Completed] = {}
 

@@ -287,8 +287,7 @@ class ClusterSnapshot(Record):
     preferences: tuple[LocationScore, ...] = ()
     pairings: tuple[ColocationScore, ...] = ()
     own_constraints: tuple[Hold, ...] = ()
-    """The holds. Stored decisions have this name."""
-    """What kvmha has set for a time; rules with a date are not among the preferences."""
+    """The holds, under the name that stored decisions have. Rules with a date are not among the preferences."""
     replicas: tuple[ReplicaScore, ...] = ()
     failures: tuple[FailedOperation, ...] = ()
     properties: Mapping[str, str] = {}

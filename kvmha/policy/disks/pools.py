@@ -20,8 +20,6 @@ MADE: Final = "made"
 READY: Final = "ready"
 DELETING: Final = "deleting"
 
-# What is wrong with the replica of a node that was absent when its disk was made, or grown.
-
 REPLICA_WORK = "site"
 """The work of a disk that is part of a replica at a second site."""
 

@@ -51,7 +51,7 @@ def peers_to_keep_apart(agent: Agent, resource: str) -> dict[str, str]:
     """
     if not agent.values.get("stale_data_guard", True):
         return {}
-    conf = str(agent.values.get("drbdconf") or commands.DEFAULT_CONFIGURATION)
+    conf = agent.param("drbdconf")
     account = peer_data_store.read(agent.host, resource)
     reasons = {peer.name: _divergence(agent.host, resource, peer.name, conf, is_target=False) for peer in account.peers}
     return {name: reason for name, reason in reasons.items() if reason}
@@ -77,7 +77,7 @@ def correct_account(agent: Agent, resource: str) -> None:
     """
     before = peer_data_store.read(agent.host, resource)
     after = peer_data.without_generation(before)
-    conf = str(agent.values.get("drbdconf") or commands.DEFAULT_CONFIGURATION)
+    conf = agent.param("drbdconf")
     if after == before or split_brain_mark.is_kept_apart(agent.host, resource):
         return
     try:

@@ -103,11 +103,10 @@ def nodes_in_status(
     agent: Agent, resource: str, status: ClusterStatus, held: Mapping[str, str] | None = None
 ) -> tuple[NodeView, ...]:
     """Return the view of each node in a cluster status; ``held`` spares ``query_held``. Raises CommandError."""
-    names = {cluster: drbd for drbd, cluster in parse_node_map(str(agent.values.get("node_map", "")))}
     promoted = _promoted_nodes(agent, resource, status, held)
     return tuple(
         NodeView(
-            name=names.get(node.name, node.name),
+            name=drbd_name(agent, node.name),
             is_online=node.is_online,
             is_unclean=node.is_unclean or _is_being_fenced(status, node.name),
             is_promoted=node.name in promoted,
@@ -121,7 +120,7 @@ def nodes_in_status(
 
 def score_names(agent: Agent, resource: str) -> tuple[str, ...]:
     """Return the attributes that hold a promotion score: of a plain clone, and of a promotable one."""
-    return (f"{PROMOTION_SCORE_PREFIX}{resource}", f"master-{agent.env.instance.partition(':')[0]}")
+    return (f"{PROMOTION_SCORE_PREFIX}{resource}", f"master-{agent.env.resource}")
 
 
 def _is_score(text: str) -> bool:
@@ -143,7 +142,7 @@ def _fenced_at(status: ClusterStatus, name: str) -> float:
 
 def _promoted_nodes(agent: Agent, resource: str, status: ClusterStatus, held: Mapping[str, str] | None) -> set[str]:
     """Return where the resource is promoted: by a promotable clone, a guest or a command."""
-    instance = agent.env.instance.partition(":")[0]
+    instance = agent.env.resource
 
     def is_ours(candidate: ResourceStatus) -> bool:
         return candidate.name.partition(":")[0] == instance and candidate.role in PROMOTED_ROLES
@@ -170,6 +169,11 @@ def parse_node_map(text: str) -> list[tuple[str, str]]:
     """Return the pairs of DRBD's and the cluster's names in a node_map; wrong ones are skipped."""
     pairs = [pair.partition(":") for pair in text.split()]
     return [(drbd, cluster) for drbd, colon, cluster in pairs if drbd and colon and cluster]
+
+
+def drbd_name(agent: Agent, node: str) -> str:
+    """Return DRBD's name for a node of the cluster."""
+    return {cluster: drbd for drbd, cluster in parse_node_map(agent.param("node_map"))}.get(node, node)
 
 
 def notice_attribute(resource: str) -> str:

@@ -41,7 +41,8 @@ def demote_replica(agent: Agent, *, reserve: float = RESERVE) -> None:
             break
         agent.host.sleep(STEP)
     if replica is not None:
-        _record_role(agent, resource)
+        # This records that the replica is unpromoted now.
+        replica_state.gather_state(agent, resource)
 
 
 def end_pending_promotion(agent: Agent, replica: Replica) -> None:
@@ -73,8 +74,3 @@ def _force_secondary(agent: Agent, replica: Replica, reason: str) -> None:
     trouble = set_secondary(agent, replica, force=True)
     if trouble:
         raise OcfError(codes.ERR_GENERIC, f"{resource}: cannot demote, not even by force: {trouble}; {reason}")
-
-
-def _record_role(agent: Agent, resource: str) -> None:
-    """Record that the replica is unpromoted now."""
-    replica_state.gather_state(agent, resource)

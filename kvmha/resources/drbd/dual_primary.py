@@ -8,13 +8,14 @@ setting when they connect: if it stays, the replicas may not connect again.
 
 from __future__ import annotations
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, read_or_empty
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.drbd import dual_primary_rules
 from kvmha.policy.drbd.dual_primary_rules import SOURCE, TARGET
 from kvmha.policy.drbd.replica import CONNECTED, STANDALONE, dual_primary_mark
 from kvmha.resources.drbd import cluster_nodes, replica_state
+from kvmha.resources.drbd.handler_call import cluster_name
 from kvmha.tools.drbd import commands
 
 TYPE_CHECKING = False
@@ -78,7 +79,7 @@ def close(agent: Agent, *, now: bool = False) -> None:
     ``now`` is for a stop and a failed migration, when this node no longer takes part, whatever the mark says.
     """
     resource = replica_state.resource_name(agent)
-    mark = _read_mark(agent.host, resource)
+    mark = read_or_empty(agent.host, dual_primary_mark(resource))
     side, age = _parse_mark(agent.host, resource)
     if not side:
         return
@@ -90,12 +91,12 @@ def close(agent: Agent, *, now: bool = False) -> None:
                 return
             is_over = dual_primary_rules.can_revoke(replica, side, age=age, now=now)
             # A changed mark belongs to the next migration, which has started meanwhile and needs the permission.
-            if not is_over or _read_mark(agent.host, resource) != mark:
+            if not is_over or read_or_empty(agent.host, dual_primary_mark(resource)) != mark:
                 return
             _forbid(agent, replica)
             if not dual_primary_rules.is_rejoined(replica, age=age):
                 return
-        if _read_mark(agent.host, resource) == mark:
+        if read_or_empty(agent.host, dual_primary_mark(resource)) == mark:
             agent.host.remove(dual_primary_mark(resource))
     except (CommandError, OSError) as error:
         agent.report.log(f"{resource}: still allows two primaries: {error}", warning=True)
@@ -142,7 +143,7 @@ def _wait_for_agreement(agent: Agent, node: str, why_not: WhyNot) -> tuple[Repli
         replica = replica_state.with_peer_names(
             unnamed, state_file.read(agent.host, replica_state.STATE_FILE, resource)
         )
-        peer = dual_primary_rules.peer_for_node(replica, node, lambda name: _cluster_name(agent, name))
+        peer = dual_primary_rules.peer_for_node(replica, node, lambda name: cluster_name(agent, name))
         nodes = (
             cluster_nodes.gather_nodes(agent, resource)
             if dual_primary_rules.depends_on_cluster(replica, peer)
@@ -156,19 +157,6 @@ def _wait_for_agreement(agent: Agent, node: str, why_not: WhyNot) -> tuple[Repli
         if agent.host.now() + POLL > deadline:
             raise OcfError(codes.ERR_GENERIC, f"{resource}: cannot allow two primaries: {reason}")
         agent.host.sleep(POLL)
-
-
-def _cluster_name(agent: Agent, name: str) -> str:
-    """Return the cluster's name for a node that DRBD calls ``name``."""
-    return dict(cluster_nodes.parse_node_map(str(agent.values.get("node_map", "")))).get(name, name)
-
-
-def _read_mark(host: Host, resource: str) -> str:
-    """Return the text of this node's mark, empty if it cannot be read."""
-    try:
-        return host.read(dual_primary_mark(resource))
-    except OSError:
-        return ""
 
 
 def _parse_mark(host: Host, resource: str) -> tuple[MigrationSide | Literal[""], float]:

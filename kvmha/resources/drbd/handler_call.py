@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.ocf.agent import Agent
-from kvmha.resources.drbd import cluster_nodes, replica_state
+from kvmha.resources.drbd import cluster_nodes
 from kvmha.resources.drbd.params import PARAMS
 
 TYPE_CHECKING = False
@@ -29,12 +29,12 @@ class HandlerCall(Agent):
 
 def own_cluster_name(call: Agent) -> str:
     """Return the cluster's name for this node."""
-    return cluster_name(call, replica_state.own_node_name(call))
+    return cluster_name(call, call.host.name())
 
 
 def cluster_name(call: Agent, name: str) -> str:
     """Return the cluster's name for a node that DRBD calls ``name``."""
-    return dict(cluster_nodes.parse_node_map(str(call.values.get("node_map", "")))).get(name, name)
+    return dict(cluster_nodes.parse_node_map(call.param("node_map"))).get(name, name)
 
 
 def with_instance(call: HandlerCall, instance: str, params: Mapping[str, str]) -> HandlerCall:

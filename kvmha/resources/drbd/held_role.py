@@ -38,7 +38,7 @@ from kvmha.resources.drbd import (
     promote,
     replica_state,
 )
-from kvmha.resources.drbd.held_mark import lock_path as lock_path
+from kvmha.resources.drbd.held_mark import lock_path
 from kvmha.resources.drbd.params import PARAMS
 from kvmha.tools.linux import run_space
 

@@ -96,8 +96,7 @@ def _record_promotion(agent: Agent, resource: str, state: ReplicaState) -> None:
 def _drbd_names(agent: Agent, nodes: Iterable[str]) -> tuple[str, ...]:
     from kvmha.resources.drbd import cluster_nodes
 
-    names = {cluster: drbd for drbd, cluster in cluster_nodes.parse_node_map(str(agent.values.get("node_map", "")))}
-    return tuple(names.get(node, node) for node in nodes)
+    return tuple(cluster_nodes.drbd_name(agent, node) for node in nodes)
 
 
 def _is_split(agent: Agent, resource: str) -> bool:
@@ -128,5 +127,5 @@ def _reconnect(agent: Agent, resource: str, state: ReplicaState) -> None:
 
     if before_resync.peers_to_keep_apart(agent, resource):
         return
-    argv = commands.adjust_argv(resource, str(agent.values.get("drbdconf") or commands.DEFAULT_CONFIGURATION))
+    argv = commands.adjust_argv(resource, agent.param("drbdconf"))
     agent.host.run(*argv, timeout=agent.time_left(2.0) + 0.1)

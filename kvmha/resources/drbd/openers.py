@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 
 from kvmha import COPY_MARK, DRBD_MAJOR
-from kvmha.host import SIGKILL
+from kvmha.host import SIGKILL, read_or_empty
 from kvmha.policy.values.formats import format_first
 
 TYPE_CHECKING = False
@@ -61,24 +61,24 @@ def find_openers(host: Host, minor: int) -> list[str]:
 
 def _mounts(host: Host, number: str) -> list[str]:
     """Return the mounts of a device; a mount holds it open without any process."""
-    lines = [line.split() for line in _read_text(host, "/proc/1/mountinfo").splitlines()]
+    lines = [line.split() for line in read_or_empty(host, "/proc/1/mountinfo").splitlines()]
     # The third word is the device, the fifth the place (proc_pid_mountinfo(5)).
     places = [fields[4] for fields in lines if len(fields) > 4 and fields[2] == number]
     return [f"the mount at {place}" for place in places]
 
 
 def _swaps(host: Host, minor: int) -> list[str]:
-    lines = _read_text(host, "/proc/swaps").splitlines()[1:]
+    lines = read_or_empty(host, "/proc/swaps").splitlines()[1:]
     return ["swap" for line in lines if line.split()[:1] == [f"/dev/drbd{minor}"]]
 
 
 def _holders(host: Host, number: str) -> list[str]:
     """Return the block devices that are made of this one, and the loop devices on it."""
     holders = host.list_names(f"/sys/dev/block/{number}/holders")
-    devices = [f"the device {_read_text(host, f'/sys/block/{name}/dm/name').strip() or name}" for name in holders]
+    devices = [f"the device {read_or_empty(host, f'/sys/block/{name}/dm/name').strip() or name}" for name in holders]
     path = f"/dev/drbd{number.partition(':')[2]}"
     loops = [name for name in host.list_names("/sys/block") if name.startswith("loop")]
-    on_it = [name for name in loops if _read_text(host, f"/sys/block/{name}/loop/backing_file").strip() == path]
+    on_it = [name for name in loops if read_or_empty(host, f"/sys/block/{name}/loop/backing_file").strip() == path]
     return [*devices, *(f"the device {name}" for name in on_it)]
 
 
@@ -103,10 +103,3 @@ def _is_device(host: Host, path: str, minor: int) -> bool:
         return host.device_number(path) == (DRBD_MAJOR, minor)
     except OSError:
         return False
-
-
-def _read_text(host: Host, path: str) -> str:
-    try:
-        return host.read(path)
-    except OSError:
-        return ""

@@ -137,8 +137,7 @@ def forbid_two_primaries(agent: Agent, resource: str) -> None:
     """
     shown = agent.host.run(*drbd.show_argv(resource), timeout=agent.time_left(RESERVE) + 0.2).out
     if drbd.parse_option(shown, "allow-two-primaries") == "yes":
-        conf = str(agent.values.get("drbdconf") or commands.DEFAULT_CONFIGURATION)
-        argv = commands.two_primaries_argv(resource, allowed=False, configuration=conf)
+        argv = commands.two_primaries_argv(resource, allowed=False, configuration=agent.param("drbdconf"))
         agent.host.run(*argv, timeout=agent.time_left(RESERVE) + 0.2)
         agent.report.log(f"{resource}: one primary allowed again")
 
@@ -165,7 +164,7 @@ def _record_refusal(agent: Agent, state: ReplicaState, reason: str) -> None:
         reason,
         subject=f"promote {resource}",
         summary=f"not promoted: {reason}",
-        guests=(agent.env.instance.partition(":")[0],),
+        guests=(agent.env.resource,),
     )
 
 

@@ -205,9 +205,9 @@ def read_settings(host: Host, resource: str) -> dict[str, str]:
 
 def _has_own_data(agent: Agent, resource: str) -> bool:
     """Tell whether the replica may have been written since it lost its peers. Raises CommandError."""
-    from kvmha.tools.drbd import commands, generation
+    from kvmha.tools.drbd import generation
 
-    conf = str(agent.values.get("drbdconf") or commands.DEFAULT_CONFIGURATION)
+    conf = agent.param("drbdconf")
     generations = generation.read(
         agent.host, resource, configuration=conf, timeout=min(generation.LIMIT, agent.time_left() / 2 + 0.1)
     )
@@ -268,7 +268,7 @@ def with_peer_names(replica: Replica, stored_values: dict[str, str]) -> Replica:
     """
     name = stored_values.get("peer", "")
     peers = replica.peers
-    if name and _is_nameless(replica):
+    if name and len(peers) == 1 and peers[0].name == NAMELESS:
         peers = tuple(peer.replace(name=name) for peer in peers)
     names = [peer.name for peer in peers]
     expected = stored_values.get("peers") or name or NOBODY
@@ -276,10 +276,6 @@ def with_peer_names(replica: Replica, stored_values: dict[str, str]) -> Replica:
     if missing == [NAMELESS] and names:
         missing = []
     return replica.replace(peers=(*peers, *(Peer(name=peer_name, connection=UNCONFIGURED) for peer_name in missing)))
-
-
-def _is_nameless(replica: Replica) -> bool:
-    return len(replica.peers) == 1 and replica.peers[0].name == NAMELESS
 
 
 def make_life(agent: Agent) -> str:
@@ -297,7 +293,8 @@ def gather_words(agent: Agent, resource: str, values: dict[str, str]) -> dict[st
         drbd_configuration = configuration.read(
             agent.host, resource, agent.param("drbdconf"), timeout=min(configuration.LIMIT, agent.time_left() / 2 + 0.1)
         )
-        peers = drbd_configuration.peers_of(own_node_name(agent))
+        # DRBD names a node as ``uname -n`` does.
+        peers = drbd_configuration.peers_of(agent.host.name())
         values.update(peer_words(peers))
     except CommandError:
         # Start reports a configuration that cannot be read; until then the peer stays without a name.
@@ -317,11 +314,6 @@ def peer_words(peers: tuple[str, ...]) -> dict[str, str]:
 
 def _show_configuration(agent: Agent, resource: str) -> str:
     return agent.host.run(*drbd.show_argv(resource), timeout=min(drbd.TIMEOUT, agent.time_left() / 2 + 0.1)).out
-
-
-def own_node_name(agent: Agent) -> str:
-    """Return this node's name in DRBD, which is that of ``uname -n``."""
-    return agent.host.name()
 
 
 def make_notice(state: ReplicaState) -> str:

@@ -43,7 +43,7 @@ KEPT_APART = "kept-apart:"
 
 def split_peers(host: Host, resource: str) -> tuple[str, ...]:
     """Return the peers with which there is a split brain. Raises OSError."""
-    return tuple(dict.fromkeys(map(_peer_name, _read_mark(host, resource))))
+    return tuple(dict.fromkeys(entry.removeprefix(KEPT_APART) for entry in _read_mark(host, resource)))
 
 
 def unmet_peers(host: Host, replica: Replica) -> tuple[str, ...]:
@@ -54,7 +54,7 @@ def unmet_peers(host: Host, replica: Replica) -> tuple[str, ...]:
 
 def split_peers_of_drbd(host: Host, resource: str) -> tuple[str, ...]:
     """Return the peers of a split brain that DRBD itself has found: it does not connect to them automatically."""
-    return tuple(entry for entry in _read_mark(host, resource) if _peer_name(entry) == entry)
+    return tuple(entry for entry in _read_mark(host, resource) if not entry.startswith(KEPT_APART))
 
 
 def is_kept_apart(host: Host, resource: str) -> bool:
@@ -75,10 +75,6 @@ def _read_mark(host: Host, resource: str) -> tuple[str, ...]:
     return tuple(lasting_file.read(host, mark_path(resource)).split())
 
 
-def _peer_name(entry: str) -> str:
-    return entry[len(KEPT_APART) :] if entry.startswith(KEPT_APART) else entry
-
-
 def clear_met_peers(agent: Agent, replica: Replica) -> tuple[str, ...]:
     """Remove connected peers from the mark, and return the others. Raises OSError if it cannot be read."""
     before = split_peers(agent.host, replica.resource)
@@ -86,7 +82,9 @@ def clear_met_peers(agent: Agent, replica: Replica) -> tuple[str, ...]:
     if left != before or not left:
         try:
             marked = _read_mark(agent.host, replica.resource)
-            _write_mark(agent.host, replica.resource, tuple(entry for entry in marked if _peer_name(entry) in left))
+            _write_mark(
+                agent.host, replica.resource, tuple(entry for entry in marked if entry.removeprefix(KEPT_APART) in left)
+            )
             if over := ", ".join(name for name in before if name not in left):
                 agent.report.log(f"{replica.resource}: the split brain with {over} is over")
         except OSError as error:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from kvmha import FAILED_DISK_MARKS
-from kvmha.host import CommandError, CommandFailed, CommandMissing, CommandTimeout
+from kvmha.host import CommandError, CommandFailed, CommandMissing
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.drbd.replica import DISK_PASSING, STANDALONE, Replica
+from kvmha.policy.drbd.replica import DISK_PASSING, STANDALONE, Peer
 from kvmha.resources.drbd import (
     before_resync,
     demote,
@@ -79,7 +79,7 @@ def _record_start(agent: Agent, resource: str, drbd_configuration: Configuration
     if is_new_life or "life" not in stored_values:
         # The notice from before the last stop holds until it is replaced.
         stored_values = {"life": replica_state.make_life(agent), "told": stored_values.get("told", "")}
-    peers = drbd_configuration.peers_of(replica_state.own_node_name(agent))
+    peers = drbd_configuration.peers_of(agent.host.name())
     unknown = validation.unknown_nodes(agent, resource, drbd_configuration)
     facts = {"instance": agent.env.instance, **replica_state.peer_words(peers), "unknown": " ".join(unknown)}
     try:
@@ -131,7 +131,7 @@ def _run_drbdadm(agent: Agent, resource: str, argv: tuple[str, ...]) -> None:
 
 def _wait_for_devices(agent: Agent, resource: str, drbd_configuration: Configuration) -> None:
     """Wait until udev has made the devices under their configured names."""
-    own_host = drbd_configuration.host(replica_state.own_node_name(agent))
+    own_host = drbd_configuration.host(agent.host.name())
     if own_host:
         for path in own_host.devices:
             while not agent.host.exists(path):
@@ -154,13 +154,12 @@ def _wait_for_peers(agent: Agent, resource: str) -> None:
     deadline = agent.host.now() + min(float(agent.values.get("wfc_timeout") or 0), agent.time_left(RESERVE))
     while agent.host.now() < deadline:
         replica = replica_state.read_replica(agent, resource)
-        if replica is None or all(_is_settled(replica, index) for index in range(len(replica.peers))):
+        if replica is None or all(map(_is_settled, replica.peers)):
             return
         agent.host.sleep(POLL)
 
 
-def _is_settled(replica: Replica, index: int) -> bool:
-    peer = replica.peers[index]
+def _is_settled(peer: Peer) -> bool:
     return peer.agrees or peer.is_client or peer.connection == STANDALONE
 
 
@@ -169,7 +168,7 @@ def _warn_without_fencing(agent: Agent, resource: str) -> None:
     argv = drbd.show_argv(resource)
     try:
         shown = agent.host.run(*argv, timeout=min(drbd.TIMEOUT, agent.time_left() + 0.1)).out
-    except (CommandError, CommandTimeout):
+    except CommandError:
         return
     if not drbd.fences_peer(shown) and not drbd.requires_quorum(shown):
         agent.report.log(

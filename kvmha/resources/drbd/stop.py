@@ -82,8 +82,7 @@ def _leave_dependent_peer(agent: Agent, replica: Replica) -> None:
     if not any(peer.role == PRIMARY and not peer.is_up_to_date for peer in replica.peers):
         return
     agent.report.log(f"{replica.resource}: stopping, although a promoted peer needs this node's data", warning=True)
-    configuration = str(agent.values.get("drbdconf") or commands.DEFAULT_CONFIGURATION)
-    argv = commands.disconnect_argv(replica.resource, configuration, force=True)
+    argv = commands.disconnect_argv(replica.resource, agent.param("drbdconf"), force=True)
     try:
         agent.host.run(*argv, timeout=agent.time_left(RESERVE) + 0.1)
     except CommandError as error:

@@ -95,7 +95,7 @@ class FloatingIP(Agent):
         """Remove the address from every link, and check that it is gone."""
         from kvmha.resources.floating_ip import stop
 
-        ips = self._all_ips()
+        ips = [ip for ip in (self.ip, self.earlier_ip()) if ip]
         if not self.namespace:
             stop.remove_addresses(self, ips)
         for name in (self.namespace, self.earlier_namespace()):
@@ -128,9 +128,6 @@ class FloatingIP(Agent):
         recorded_ip = self.read_record().get("ip", "")
         is_other = rtnetlink.pack_address(recorded_ip) != rtnetlink.pack_address(self.ip)
         return recorded_ip if recorded_ip and is_other and self.env.instance != "default" else ""
-
-    def _all_ips(self) -> list[str]:
-        return [ip for ip in (self.ip, self.earlier_ip()) if ip]
 
     def places(self, ip: str) -> tuple[Address, ...]:
         """Return every link address on this node that is in service for an IP."""
@@ -216,9 +213,9 @@ class FloatingIP(Agent):
         """Return the values for the state file by which an action without parameters finds the address."""
         place = {"ip": self.ip, "nic": self.nic, "link": link.name, "index": str(link.index)}
         if self.namespace:
-            from kvmha.resources.floating_ip import namespace
+            from kvmha.tools.network import netns
 
-            place.update(namespace.make_record(self))
+            place.update(namespace=self.namespace, namespace_id=netns.identity("/proc/self/ns/net"))
         return place
 
     def update_record(self, **values: str) -> None:

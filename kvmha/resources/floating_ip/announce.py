@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from kvmha.host import read_or_empty
 from kvmha.policy.networks.network_links import split_zone
 from kvmha.tools.network import neighbour, rtnetlink
 
@@ -31,10 +32,7 @@ def open_port(agent: FloatingIP, link: Link, ip: str) -> ArpPort | NdpPort | Non
         return None
     if ":" not in ip:
         return neighbour.ArpPort(agent.host, link.name, link.mac)
-    try:
-        forwarding = agent.host.read(f"/proc/sys/net/ipv6/conf/{link.name}/forwarding")
-    except OSError:
-        forwarding = ""
+    forwarding = read_or_empty(agent.host, f"/proc/sys/net/ipv6/conf/{link.name}/forwarding")
     is_router = forwarding.strip() not in ("", "0")
     return neighbour.NdpPort(agent.host, link.name, link.index, link.mac, is_router=is_router)
 
@@ -66,11 +64,6 @@ def find_other_owner(agent: FloatingIP, place: Address) -> str | None:
         agent.report.log(f"{place.address}: cannot look for a duplicate on {link.name}: {error}", warning=True)
         return None
     return owner.who if owner else None
-
-
-def defend(agent: FloatingIP, place: Address) -> None:
-    """Announce an address once more, against another machine that uses it (RFC 5227, section 2.4)."""
-    announce_address(agent, place, 1)
 
 
 def announce_address(agent: FloatingIP, place: Address, count: int) -> None:

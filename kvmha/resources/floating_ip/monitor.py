@@ -65,7 +65,8 @@ def judge_address(agent: FloatingIP, places: tuple[Address, ...], record: dict[s
 
         owner = announce.find_other_owner(agent, place)
         if owner:
-            announce.defend(agent, place)
+            # Defend it by one more announcement (RFC 5227, section 2.4).
+            announce.announce_address(agent, place, 1)
             return _exit_code_of(agent.param("on_conflict")), f"{place.address}: another machine has it too: {owner}"
     remark = _remark(agent, place, link, lower)
     return (codes.DEGRADED, remark) if remark else (codes.SUCCESS, "")

@@ -27,8 +27,3 @@ def find_paths(agent: FloatingIP, name: str) -> list[str]:
         holder = netns.find_by_process(agent.host, recorded_identity)
         found_paths = [holder, *found_paths] if holder else found_paths
     return found_paths
-
-
-def make_record(agent: FloatingIP) -> dict[str, str]:
-    """Return the values about the current namespace for the state file."""
-    return {"namespace": agent.namespace, "namespace_id": netns.identity("/proc/self/ns/net")}

@@ -113,8 +113,6 @@ def _announce_and_listen(
 
 
 def _withdraw_address(agent: FloatingIP, address: str) -> None:
-    from kvmha.resources.floating_ip import stop
-
     for place in agent.places(address):
         stop.remove_address(agent, place)
 

@@ -168,9 +168,9 @@ class VirtualDomain(Agent):
 
     def find_fencing_wait(self) -> str:
         """Return that I/O waits for a fencing, or did so a moment ago; or nothing."""
-        from kvmha.resources.virtual_domain.disks import drbd_disks
+        from kvmha.resources.drbd import fencing_wait
 
-        return drbd_disks.find_fencing_wait(self)
+        return "I/O on this node has had to wait for a fencing" if fencing_wait.is_recent(self) else ""
 
     def find_shared_fault(self, guest: GuestIdentity) -> str:
         """Return such a fault that takes commands to find, right before a restart: a storage that is full, or lost."""
@@ -215,7 +215,7 @@ class VirtualDomain(Agent):
         """Start the guest from its definition, unless a check refuses it, and return when it runs."""
         from kvmha.resources.virtual_domain.starting import start
 
-        return start.start_guest(self)
+        return start.GuestStart(self).run()
 
     def stop(self) -> int:
         """Stop the guest: by its own shutdown, else by force; succeed only on proof of absence."""

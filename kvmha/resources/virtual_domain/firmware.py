@@ -105,7 +105,7 @@ def copy_running(agent: VirtualDomain) -> None:
         except (CommandError, OSError) as error:
             lacking = {}
             state["error"] = (
-                f"{_resource(agent)}: {firmware.what} not copied: {without_subject(_resource(agent), error)}"
+                f"{agent.env.resource}: {firmware.what} not copied: {without_subject(agent.env.resource, error)}"
             )
         wait_s = RETRY_S if lacking or "error" in state else RECHECK_S
     state.update(due=f"{host.now() + wait_s:.0f}", trusted="1" if is_trusted else "")
@@ -127,10 +127,6 @@ def _as_state(files: Mapping[str, str]) -> dict[str, str]:
     return {f"{FILE}{name}": path for name, path in files.items()}
 
 
-def _resource(agent: VirtualDomain) -> str:
-    return agent.env.instance.partition(":")[0]
-
-
 def _firmware(
     agent: VirtualDomain, uuid: str, files: Mapping[str, str], time_left: Callable[[], float]
 ) -> GuestFirmware:
@@ -138,7 +134,7 @@ def _firmware(
 
     return GuestFirmware(
         agent.host,
-        _resource(agent),
+        agent.env.resource,
         uuid,
         files,
         time_left=time_left,
@@ -150,4 +146,4 @@ def _log_lacking(agent: VirtualDomain, firmware: GuestFirmware, lacking: Mapping
     """Log each node that lacks the newest copy, unless it was logged before."""
     for node, reason in lacking.items():
         if node not in logged_nodes.split():
-            agent.report.log(f"{_resource(agent)}: its {firmware.what}: not copied to {node}: {reason}", warning=True)
+            agent.report.log(f"{agent.env.resource}: its {firmware.what}: not copied to {node}: {reason}", warning=True)

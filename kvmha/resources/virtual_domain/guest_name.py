@@ -133,7 +133,7 @@ def _may_be_ours(agent: VirtualDomain, guest: GuestIdentity) -> bool:
         return recorded.name == guest.name
     if not agent.is_definition_absent:
         return True
-    names = (agent.env.instance.partition(":")[0], _file_name(agent).rpartition(".")[0])
+    names = (agent.env.resource, _file_name(agent).rpartition(".")[0])
     if any(_strip_affixes(name) == _strip_affixes(guest.name) for name in names):
         return True
     # The file was deleted, or its file system was detached while the guest has its disks open (umount --lazy).

@@ -43,8 +43,7 @@ def may_have_run(tail: str) -> bool:
 
     A run without a word of its end counts, as does every end that a guest can only come to by itself.
     """
-    run = tail.rpartition(START)[2]
-    output, ended, reason = run.rpartition(END)
+    output, ended, reason = tail.rpartition(START)[2].rpartition(END)
     if not ended:
         return True
     return reason.split("\n", 1)[0].strip() not in NEVER_RAN_REASONS and LOAD_FAILED not in output

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from kvmha.host import read_or_empty
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -19,10 +21,7 @@ def parse(text: str) -> dict[str, str]:
 
 def read(host: Host) -> dict[str, str]:
     """Return this node's settings; none if the file cannot be read."""
-    try:
-        return parse(host.read(PATH))
-    except OSError:
-        return {}
+    return parse(read_or_empty(host, PATH))
 
 
 def migration_address(text: str) -> str:

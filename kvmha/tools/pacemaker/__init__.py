@@ -1,1 +1,5 @@
 """Pacemaker's programs, its configuration (CIB), and the shells pcs and crmsh."""
+
+CIB_FOLDER = "/var/lib/pacemaker/cib"
+CIB_FILE = f"{CIB_FOLDER}/cib.xml"
+"""Pacemaker's own copy of the configuration on each node's disk."""

@@ -9,14 +9,13 @@ from __future__ import annotations
 import re
 
 from kvmha.record import Record
+from kvmha.tools.pacemaker import CIB_FILE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from kvmha.host import Host
-
-CIB_FILE = "/var/lib/pacemaker/cib/cib.xml"
 
 
 class CibNames(Record):

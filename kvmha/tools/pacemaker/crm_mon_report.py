@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
 from kvmha.record import Record
@@ -69,8 +71,6 @@ class Report(Record):
 
 def parse(xml: str) -> Report:
     """Read crm_mon's XML. Raises ValueError if it cannot be parsed, as while the cluster starts."""
-    from xml.etree import ElementTree
-
     try:
         root = ElementTree.fromstring(xml)
     except ElementTree.ParseError as error:
@@ -140,8 +140,6 @@ def _flags(element: Element, names: tuple[str, ...]) -> dict[str, bool]:
 
 def _parse_time(text: str) -> float | None:
     """Read a time as ctime(3) writes it, in this node's time zone."""
-    import time
-
     try:
         return time.mktime(time.strptime(text))
     except ValueError:

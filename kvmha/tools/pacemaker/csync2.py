@@ -9,11 +9,6 @@ if TYPE_CHECKING:
 PROGRAM = "csync2"
 
 
-def sync_argv(path: str) -> tuple[str, ...]:
-    """Return the command that looks whether a file has changed and copies it (csync2(1): -x is -c and -u)."""
-    return (PROGRAM, "-x", path)
-
-
 def sync(host: Host, path: str, timeout: float) -> None:
-    """Copy a file to the other nodes. Raises CommandError."""
-    host.run(*sync_argv(path), timeout=timeout)
+    """Copy a file to the other nodes if it has changed (csync2(1): -x is -c and -u). Raises CommandError."""
+    host.run(PROGRAM, "-x", path, timeout=timeout)

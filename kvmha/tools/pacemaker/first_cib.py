@@ -8,9 +8,8 @@ The real devices come later, as they would fence a node that is slow to join.
 from __future__ import annotations
 
 from kvmha.host import Host
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import CIB_FILE, CIB_FOLDER, cib
 from kvmha.tools.pacemaker.cib.configuration_items import TRIAL
-from kvmha.tools.pacemaker.cib_names import CIB_FILE
 
 ID = "kvmha-no-fencing-yet"
 
@@ -41,14 +40,13 @@ def fill(empty: str) -> str:
 
 def write(host: Host) -> None:
     """Store it on this node, unless Pacemaker has stored anything here. Raises CommandError, OSError."""
-    folder = CIB_FILE.rpartition("/")[0]
-    if not host.exists(folder) or host.list_names(folder):
+    if not host.exists(CIB_FOLDER) or host.list_names(CIB_FOLDER):
         return
     owner = host.find_user("hacluster", "haclient")
     if owner is None:
         return
     # Pacemaker does not start with a file that it cannot write.
-    draft = f"{folder}.first"
+    draft = f"{CIB_FOLDER}.first"
     host.write(draft, fill(host.run(*EMPTY_ARGV, timeout=60.0).out), mode=0o600)
     host.set_owner(draft, *owner)
     host.rename(draft, CIB_FILE)

@@ -24,8 +24,6 @@ ALREADY_EXISTS = (17, 76, 108)
 STOPPED_OPERATIONS = (("stop", "0"), ("monitor", "7"), ("monitor", "5"))
 """Last actions, with their exit codes, after which a resource is not on a node."""
 
-"""What Pacemaker takes for true, in any case (Pacemaker Explained, "Boolean")."""
-
 
 class PromotedResource(Record):
     """The resource by which the cluster promotes a DRBD resource."""

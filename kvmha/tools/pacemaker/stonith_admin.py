@@ -20,14 +20,14 @@ DRBD_TAG = "kvmha-drbd"
 """The same for DRBD's handler."""
 
 
-def reboot_argv(node: str, *, limit: int = REBOOT_LIMIT) -> tuple[str, ...]:
+def reboot_argv(node: str) -> tuple[str, ...]:
     """Return the command that has the cluster fence a node, and ends when that is done (stonith_admin(8))."""
-    return ("stonith_admin", "--reboot", node, "--timeout", str(limit), "--tag", DRBD_TAG)
+    return ("stonith_admin", "--reboot", node, "--timeout", str(REBOOT_LIMIT), "--tag", DRBD_TAG)
 
 
-def on_argv(node: str, *, limit: int = ON_LIMIT) -> tuple[str, ...]:
+def on_argv(node: str) -> tuple[str, ...]:
     """Return the command that has the cluster switch a node on, and ends when that is done (stonith_admin(8))."""
-    return ("stonith_admin", "--unfence", node, "--timeout", str(limit), "--tag", "kvmha-power-on")
+    return ("stonith_admin", "--unfence", node, "--timeout", str(ON_LIMIT), "--tag", "kvmha-power-on")
 
 
 def confirm_argv(node: str) -> tuple[str, ...]:

@@ -11,7 +11,6 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.cluster import check
-from kvmha.cluster.state import node_facts
 from kvmha.host import Completed, Host
 from kvmha.policy.guests import start_files
 from kvmha.policy.hosts.node_facts import NodeFacts
@@ -19,7 +18,7 @@ from kvmha.record import plain
 from kvmha.store.attributes import NODE_FACTS, START_FILES
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.network import ip_address
-from kvmha.tools.pacemaker import cib, stonith_admin
+from kvmha.tools.pacemaker import CIB_FILE, cib, stonith_admin
 from kvmha.tools.pacemaker.crm_attribute import Attribute
 from tests.fake_psutil import use_fake_psutil
 from tests.fakes import FakeHost
@@ -258,7 +257,7 @@ def test_facts_hold_no_password(capsys):
 
 def test_facts_of_a_node_on_which_pacemaker_is_down_come_from_its_copy(capsys):
     host = Node()
-    host.files[node_facts.CIB_COPY] = host.commands[cib.query_argv()].encode()
+    host.files[CIB_FILE] = host.commands[cib.query_argv()].encode()
     host.commands[cib.query_argv()] = (102, "", "Could not connect to cib_rw: Transport endpoint is not connected")
     assert run("facts", host=host) == 0
     assert len(json.loads(capsys.readouterr().out)["definitions"]) == 2

@@ -30,7 +30,7 @@ def test_a_lab_that_is_being_made_is_not_called_interrupted(tmp_path, monkeypatc
 
 def test_no_lab_is_made_on_a_node_of_a_cluster_that_has_resources(tmp_path, monkeypatch):
     saved = tmp_path / "cib.xml"
-    monkeypatch.setattr(host_requirements, "CIB_COPY", str(saved))
+    monkeypatch.setattr(host_requirements, "CIB_FILE", str(saved))
     monkeypatch.setattr(lab_module, "missing_commands_error", lambda _host: None)
     monkeypatch.setattr(lab_module, "capacity_error", lambda *_: "too little memory")
     plan = make_plan("a", state=str(tmp_path / "labs"))

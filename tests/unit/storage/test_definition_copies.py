@@ -7,9 +7,8 @@ import errno
 import pytest
 
 from kvmha.storage import definition_copies
-from kvmha.storage.definition_copies import SAVED_FOLDER
 from kvmha.store.files import DEFINITION_COPY
-from kvmha.tools.pacemaker import attrd_updater, guest_definitions
+from kvmha.tools.pacemaker import CIB_FOLDER, attrd_updater, guest_definitions
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 from tests.fakes import FakeHost
 
@@ -42,7 +41,7 @@ class Node(FakeHost):
 
     def save(self, *cibs):
         for text in cibs:
-            self.write(f"{SAVED_FOLDER}/cib-{len(self.list_names(SAVED_FOLDER))}.raw", text)
+            self.write(f"{CIB_FOLDER}/cib-{len(self.list_names(CIB_FOLDER))}.raw", text)
 
     def watch(self, *cibs):
         self.save(*cibs)

@@ -97,7 +97,7 @@ def _query_cluster(agent: VirtualDomain, key: str, places: dict[str, str]) -> tu
     if set(places.values()) - {"", SHARED}:
         text = agent.host.run("cibadmin", "--query", "--scope", "configuration", timeout=limit).out
         mounts = cluster_mounts.read(ElementTree.fromstring(text))
-        places = mounts.leave_out(agent.env.instance.partition(":")[0], places)
+        places = mounts.leave_out(agent.env.resource, places)
     text = crm_attribute.read_property(agent.host, disk_places.property_name(key), timeout=limit)
     return {path: place for path, place in places.items() if place}, disk_places.parse_record(text)
 

@@ -67,7 +67,7 @@ def restore_before_start(agent: VirtualDomain) -> None:
 
     The cluster does so by itself when the constraint that holds the guest has run out (moves.hold).
     """
-    resource = agent.env.instance.partition(":")[0]
+    resource = agent.env.resource
     if not DISK_COPIES.entry(resource).exists(agent.host):
         return
     state = read(agent.host, resource)

@@ -278,7 +278,7 @@ class GuestMigration:
         saved_state.before_stop(self.agent, self.guest, self.libvirt)
         env = self.agent.env
         here = env.migrate_source or env.node
-        resource = env.instance.partition(":")[0]
+        resource = env.resource
         started = self.agent.read_started()
         digest = started_domains.digest_disks(started.disks) if started is not None else ""
         try:

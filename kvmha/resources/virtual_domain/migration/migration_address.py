@@ -65,12 +65,10 @@ def _configured_address(peer: Libvirt) -> str:
 
 def _resolves(agent: VirtualDomain, name: str) -> bool:
     """Tell whether this node resolves a name, and to the address of another machine."""
+    if not name:
+        return False
     try:
-        address = (
-            network_path.parse_lookup(agent.host.run(*network_path.lookup_argv(name), timeout=LIMIT).out)
-            if name
-            else ""
-        )
+        address = network_path.parse_lookup(agent.host.run(*network_path.lookup_argv(name), timeout=LIMIT).out)
     except CommandError:
         return False
     return bool(address) and not network_path.is_loopback(address)

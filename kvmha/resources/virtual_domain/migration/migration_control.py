@@ -169,7 +169,6 @@ class MigrationControl:
         """Write a step that cannot be undone to the journal of decisions."""
         from kvmha.store import decision_journal
 
-        resource = self.agent.env.instance.partition(":")[0]
         decision_journal.record(
             self.agent.host,
             "push",
@@ -177,7 +176,7 @@ class MigrationControl:
             step,
             subject=f"migrate {self.guest.name} {self.agent.env.migrate_target}",
             summary=f"{step.act}: {step.reason}",
-            guests=sorted({self.guest.name, resource}),
+            guests=sorted({self.guest.name, self.agent.env.resource}),
         )
 
     def _log_step(self, action: str, step: MigrationStep) -> None:

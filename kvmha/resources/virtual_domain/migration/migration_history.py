@@ -161,7 +161,7 @@ def _describe_migration(
     )
     before = inputs.segments
     after = proc_net.read_tcp_segments(agent.host)
-    return migration_prediction.PastMigration(
+    return PastMigration(
         at=agent.host.wall_clock() - control.elapsed,
         source=source,
         target=target,

@@ -132,7 +132,7 @@ def _query_nodes(agent: VirtualDomain, guest: GuestIdentity, status: ClusterStat
     answers = agent.host.call_in_parallel(calls, what="libvirt", timeout=limit + 0.5)
     by_name = {node.name: answer for node, answer in zip(online, answers)}
     answered = [_with_answer(peer, by_name[peer.name]) if peer.name in by_name else peer for peer in peers]
-    unanswered = {node for node, resource in status.not_installed if resource == _resource_name(agent)}
+    unanswered = {node for node, resource in status.not_installed if resource == agent.env.resource}
     if any(peer.name in unanswered and peer.answer == start_checks.UNKNOWN for peer in answered):
         answered = _mark_doubtful(agent, answered, unanswered)
     silent = [f"the libvirt of {peer.name} {peer.silence}" for peer in answered if peer.silence]
@@ -149,7 +149,7 @@ def _mark_lost(agent: VirtualDomain, peers: list[PeerNode]) -> list[PeerNode]:
     if all(peer.is_online for peer in peers):
         return peers
     node_states = _read_node_states(agent)
-    gone = promotion_constraints.parse_absent_nodes(node_states, _resource_name(agent)) if node_states else ()
+    gone = promotion_constraints.parse_absent_nodes(node_states, agent.env.resource) if node_states else ()
     return [
         peer if peer.is_online else peer.replace(is_unclean=peer.name not in gone, is_confirmed_by_hand=True)
         for peer in peers
@@ -162,7 +162,7 @@ def _mark_doubtful(agent: VirtualDomain, peers: list[PeerNode], unanswered: set[
     """
     node_states = _read_node_states(agent)
     reasons = (
-        promotion_constraints.parse_probe_reasons(node_states, _resource_name(agent))
+        promotion_constraints.parse_probe_reasons(node_states, agent.env.resource)
         if node_states
         else dict.fromkeys(unanswered, guest_name.DOUBT)
     )
@@ -178,10 +178,6 @@ def _read_node_states(agent: VirtualDomain) -> str:
     except CommandError as error:
         agent.report.log(f"cannot read what the other nodes run: {error}", warning=True)
         return ""
-
-
-def _resource_name(agent: VirtualDomain) -> str:
-    return agent.env.instance.partition(":")[0]
 
 
 def _is_active(agent: VirtualDomain, guest: GuestIdentity, node: str, limit: float) -> bool:
@@ -210,7 +206,7 @@ def _list_written(xml: str) -> set[str]:
 
 
 def _peer_of(agent: VirtualDomain, status: ClusterStatus, node: NodeStatus) -> PeerNode:
-    copies = [resource for resource in status.resources if resource.name.partition(":")[0] == _resource_name(agent)]
+    copies = [resource for resource in status.resources if resource.name.partition(":")[0] == agent.env.resource]
     return PeerNode(
         name=node.name,
         is_online=node.is_online,

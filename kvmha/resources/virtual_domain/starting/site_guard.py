@@ -33,7 +33,7 @@ def refuse_taken(agent: VirtualDomain, guest: GuestIdentity) -> None:
             f"{guest.name}: started without knowing what the standby site has taken: {error}", warning=True
         )
         return
-    name = agent.env.instance.partition(":")[0]
+    name = agent.env.resource
     for taken in (each for each in watch.taken if is_meant(each, name, guest.uuid)):
         reason = f"{name}: {watch.standby} has taken it (kvmha site back {taken.guest} there returns it)"
         try:

@@ -54,11 +54,6 @@ UNFINISHED = {("paused", "starting up"): "starting up", ("paused", "migration"):
 """States of a guest that has a process and does not run yet; an arriving copy may still go away."""
 
 
-def start_guest(agent: VirtualDomain) -> int:
-    """Start the guest and return the exit code; a guest that runs here already is left as it is."""
-    return GuestStart(agent).run()
-
-
 class GuestStart:
     """One start of one guest."""
 
@@ -83,7 +78,8 @@ class GuestStart:
             return self._adopt_running(guest)
         if self.retry.call(lambda: self._is_active(guest)):
             # An earlier start was killed, or somebody else is starting it.
-            return self._wait_and_adopt(guest)
+            self._wait_for_process(guest)
+            return self._adopt_running(guest)
         site_guard.refuse_taken(agent, guest)
         if not agent.param("drbd_resources"):
             return self._check_and_launch(definition, cluster_answer)
@@ -183,10 +179,6 @@ class GuestStart:
             process = self.host.process(pid)
             if process is not None and (process.is_ending or process.state in "ZX"):
                 raise OcfError(codes.ERR_GENERIC, f"{guest.label}: its old QEMU process {pid} has not ended yet")
-
-    def _wait_and_adopt(self, guest: GuestIdentity) -> int:
-        self._wait_for_process(guest)
-        return self._adopt_running(guest)
 
     def _wait_for_process(self, guest: GuestIdentity) -> None:
         """Wait for the process of a guest that is active in libvirt. Raises OcfError if there is none in time."""

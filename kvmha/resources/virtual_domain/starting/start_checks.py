@@ -54,7 +54,6 @@ def _record_refusal(agent: VirtualDomain, guest: str, inputs: dict[str, Any], re
     from kvmha.store import decision_journal
 
     message = f"not started: {'; '.join(refusals)}"
-    resource = agent.env.instance.partition(":")[0]
     decision_journal.record(
         agent.host,
         "start",
@@ -62,5 +61,5 @@ def _record_refusal(agent: VirtualDomain, guest: str, inputs: dict[str, Any], re
         refusals,
         subject=f"start {guest}",
         summary=message,
-        guests=sorted({guest, resource}),
+        guests=sorted({guest, agent.env.resource}),
     )

@@ -33,7 +33,7 @@ def write(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> 
         if size is None:
             return
         # The instances of a clone share their configuration.
-        resource = agent.env.instance.partition(":")[0]
+        resource = agent.env.resource
         for name in attributes:
             value = size.cpus if name == "cpu" else size.memory_mib
             timeout = min(COMMAND_LIMIT, agent.time_left(RESERVE) / 2)

@@ -78,7 +78,11 @@ def unused_id(root: Element, wanted: str) -> str:
 
     The status section, which the cluster writes, has ids of its own; there a resource is remembered that has gone.
     """
-    taken = {element.get("id") for element in find_configuration(root).iter("*")}
+    return choose_id(wanted, {element.get("id", "") for element in find_configuration(root).iter("*")})
+
+
+def choose_id(wanted: str, taken: set[str]) -> str:
+    """Return the wanted id, or that with the first number behind it that is not taken."""
     name = wanted
     number = 1
     while name in taken:

@@ -61,20 +61,17 @@ def is_kept_stopped(root: Element, name: str) -> bool:
 
 def read_stop_note(root: Element, name: str) -> str:
     """Return the note with which ``stop_resources`` has stopped a resource; nothing if it has not."""
-    pair = editor.find_element(root, f"{name}-{LEAVING}-{LEAVING}")
-    return "" if pair is None else str(pair.get("value"))
+    return _read_value(root, name, LEAVING)
 
 
 def read_snapshot(root: Element, name: str) -> str:
     """Return the ``snapshot`` that ``stop_resources`` was given."""
-    pair = editor.find_element(root, f"{name}-{LEAVING}-{SNAPSHOT}")
-    return "" if pair is None else str(pair.get("value"))
+    return _read_value(root, name, SNAPSHOT)
 
 
 def read_undo(root: Element, name: str) -> Undo | None:
     """Return the ``undo`` that ``stop_resources`` was given."""
-    pair = editor.find_element(root, f"{name}-{LEAVING}-{UNDO}")
-    words = [] if pair is None else pair.get("value", "").split()
+    words = _read_value(root, name, UNDO).split()
     if not words or not words[0].isdigit():
         return None
     return Undo(at=int(words[0]), snapshot="".join(words[1:2]), nodes=tuple(words[2:]))
@@ -105,8 +102,7 @@ def refuse_at_other_site(root: Element, name: str) -> None:
 
 def read_last_backup(root: Element, name: str, note: str) -> str:
     """Return the id that ``write_last_backup`` has added to a stop with this note; nothing if there is none."""
-    pair = editor.find_element(root, f"{name}-{LEAVING}-{LAST_BACKUP}")
-    return "" if pair is None or read_stop_note(root, name) != note else str(pair.get("value"))
+    return _read_value(root, name, LAST_BACKUP) if read_stop_note(root, name) == note else ""
 
 
 def write_last_backup(root: Element, name: str, note: str, backup: str) -> None:
@@ -129,3 +125,8 @@ def cancel_stop(root: Element, names: Iterable[str]) -> None:
         block = editor.find_element(root, f"{name}-{LEAVING}")
         if block is not None:
             editor.remove(block)
+
+
+def _read_value(root: Element, name: str, key: str) -> str:
+    pair = editor.find_element(root, f"{name}-{LEAVING}-{key}")
+    return "" if pair is None else str(pair.get("value"))

@@ -69,7 +69,7 @@ def _change_events(old: Element, new: Element) -> None:
 
 
 def changed_alert(live: Alert, wanted: Alert, fields: Iterable[FieldChange]) -> Alert:
-    """Return an alert as ``change`` leaves it, as a value."""
+    """Return an alert as ``change_alert`` leaves it, as a value."""
     params = dict(live.params)
     meta = dict(live.meta)
     recipients = {recipient.value: recipient for recipient in live.recipients}
@@ -83,7 +83,7 @@ def changed_alert(live: Alert, wanted: Alert, fields: Iterable[FieldChange]) -> 
             if value in described:
                 taken = {other.id for other in recipients.values()}
                 wish = before.id if before is not None else described[value].id
-                recipients[value] = described[value].replace(id=_free_id(wish, taken))
+                recipients[value] = described[value].replace(id=editor.choose_id(wish, taken))
         elif block in BLOCKS and name:
             values = params if block == "params" else meta
             values.pop(name, None)
@@ -91,12 +91,3 @@ def changed_alert(live: Alert, wanted: Alert, fields: Iterable[FieldChange]) -> 
         else:
             own[change.field] = wanted.events if change.field == "events" else change.wanted or ""
     return live.replace(params=params, meta=meta, recipients=tuple(recipients.values()), **own)
-
-
-def _free_id(name: str, taken: set[str]) -> str:
-    number = 0
-    candidate = name
-    while candidate in taken:
-        number += 1
-        candidate = f"{name}-{number}"
-    return candidate

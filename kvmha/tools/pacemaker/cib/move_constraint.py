@@ -177,8 +177,7 @@ OPERATION_SUFFIX = "-migrate_to-of-kvmha-move"
 
 def _find_migrate_to(resource: Element) -> Element | None:
     """Return the operation migrate_to of a resource; None where it has none of its own."""
-    operations = [op for op in resource.iter("op") if op.get("name") == "migrate_to"]
-    return operations[0] if operations else None
+    return resource.find(".//op[@name='migrate_to']")
 
 
 def find_running_node(root: Element, resource: str, nodes: tuple[str, ...]) -> str:

@@ -29,6 +29,7 @@ from kvmha.tools.pacemaker.cib.records import (
     Tag,
     Ticket,
     Unread,
+    merge_values,
 )
 from kvmha.tools.pacemaker.cib.values import current_role_name
 
@@ -393,9 +394,4 @@ def _flatten_container(element: Element) -> dict[str, str]:
 
 
 def _values_without_rule(blocks: list[OptionSet]) -> dict[str, str]:
-    values: dict[str, str] = {}
-    for block in blocks:
-        if block.rule is None:
-            for name, value in block.values.items():
-                values.setdefault(name, value)
-    return values
+    return merge_values(*(block.values for block in blocks if block.rule is None))

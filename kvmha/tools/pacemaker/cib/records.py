@@ -2,12 +2,12 @@
 
 Names follow the schema of the CIB (pacemaker-3.9.rng and its parts, and *Pacemaker Explained*). Roles are spelt as
 Pacemaker 2.1 and later do, Promoted and Unpromoted, however the document spells them. Numbers and times stay the text
-that was written, because a wrong one must be shown as it is; ``milliseconds`` reads a time.
+that was written, because a wrong one must be shown as it is; ``times.py`` reads a time.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -313,7 +313,7 @@ class Cib(Record):
         return cached[1]
 
     def _completed(self, resource: Resource) -> Resource:
-        template = _find_by_id(self.templates, resource.template) if resource.template else None
+        template = next((each for each in self.templates if resource.template and each.id == resource.template), None)
         around = []
         parent = self.resource(resource.parent) if resource.parent else None
         while parent is not None:
@@ -324,9 +324,9 @@ class Cib(Record):
         inherited = template.operations if template is not None else ()
         return resource.replace(
             agent=resource.agent or (template.agent if template is not None else ""),
-            params=_merge(*(source.params for source in own)),
-            meta=_merge(*(source.meta for source in own), *around, self.resource_defaults),
-            utilization=_merge(*(source.utilization for source in own)),
+            params=merge_values(*(source.params for source in own)),
+            meta=merge_values(*(source.meta for source in own), *around, self.resource_defaults),
+            utilization=merge_values(*(source.utilization for source in own)),
             operations=(
                 *resource.operations,
                 *(op for op in inherited if (op.name, parse_interval_ms(op.interval)) not in own_operations),
@@ -341,14 +341,10 @@ class Cib(Record):
         return None
 
 
-def _merge(*maps: Mapping[str, str]) -> dict[str, str]:
+def merge_values(*maps: Mapping[str, str]) -> dict[str, str]:
     """Join maps; the first that has a name gives its value."""
     values: dict[str, str] = {}
     for mapping in maps:
         for name, value in mapping.items():
             values.setdefault(name, value)
     return values
-
-
-def _find_by_id(found: Iterable[Resource], name: str) -> Resource | None:
-    return next((resource for resource in found if resource.id == name), None)

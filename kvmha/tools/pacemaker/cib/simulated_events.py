@@ -100,17 +100,15 @@ def forget_failed_migration(root: Element, source: str, resource: str) -> None:
 
 def prefer_node(root: Element, resource: str, node: str) -> None:
     """Send a resource to a node, as crm_resource --move does."""
-    constraint = root.makeelement("rsc_location", {"id": unused_id(root, f"whatif-{resource}")})
-    for name, value in (("rsc", resource), ("node", node), ("score", "INFINITY")):
-        constraint.set(name, value)
-    find_or_add_section(root, "constraints").append(constraint)
+    attributes = {"id": unused_id(root, f"whatif-{resource}"), "rsc": resource, "node": node, "score": "INFINITY"}
+    find_or_add_section(root, "constraints").append(root.makeelement("rsc_location", attributes))
 
 
 def add_guest(root: Element, name: str, utilization: dict[str, int], priority: int = 0) -> None:
     """Add a guest that takes so much of its node."""
-    primitive = root.makeelement("primitive", {"id": name})
-    for attribute, value in (("class", "ocf"), ("provider", "kvmha"), ("type", "VirtualDomain")):
-        primitive.set(attribute, value)
+    primitive = root.makeelement(
+        "primitive", {"id": name, "class": "ocf", "provider": "kvmha", "type": "VirtualDomain"}
+    )
     find_or_add_section(root, "resources").append(primitive)
     set_value(root, primitive, "instance_attributes", "config", GUEST_CONFIGS.entry(name).path)
     set_value(root, primitive, "meta_attributes", "allow-migrate", "true")

@@ -135,7 +135,7 @@ def query_state(host: Host, cib: str, *, folder: str = "", timeout: float = 60.0
     if not folder:
         with temporary_folder() as temporary:
             return query_state(host, cib, folder=temporary, timeout=timeout)
-    return _run_scheduler(host, STATE_ARGV, cib, timeout=timeout, env=_draft_environment(folder)).out
+    return _run_scheduler(host, STATE_ARGV, cib, folder, timeout=timeout).out
 
 
 FEATURES = re.compile(r'<cib\s[^>]*?\bcrm_feature_set="([^"]*)"')
@@ -160,7 +160,7 @@ def transition(
 ) -> Transition:
     """Return what the scheduler would do, with the graph of it; the CIB after it is in ``folder``/after.xml.
 
-    ``injected`` are options such as --op-inject. Raises CommandError, and UserError as ``state`` does.
+    ``injected`` are options such as --op-inject. Raises CommandError, and UserError as ``query_state`` does.
     """
     if injected:
         cib = _inject(host, cib, injected, folder=folder, timeout=timeout)
@@ -170,7 +170,7 @@ def transition(
     after = f"{folder}/{AFTER}"
     argv = (*ARGV, "--save-graph", graph, "--save-output", after)
     began = host.now()
-    done = _run_scheduler(host, argv, cib, timeout=timeout, env=_draft_environment(folder), ok=(0, INCOMPLETE))
+    done = _run_scheduler(host, argv, cib, folder, timeout=timeout, ok=(0, INCOMPLETE))
     took = host.now() - began
     result = parse(done.out)
     if result is None:
@@ -193,7 +193,7 @@ def _plan_and_play(host: Host, cib: str, folder: str, timeout: float) -> Transit
     def plan(text: str, *options: str) -> Transition | None:
         began = host.now()
         argv = (*PLAN_ARGV, *options)
-        done = _run_scheduler(host, argv, text, timeout=timeout, env=_draft_environment(folder), ok=(0, INCOMPLETE))
+        done = _run_scheduler(host, argv, text, folder, timeout=timeout, ok=(0, INCOMPLETE))
         result = parse(done.out, is_played=False)
         return result.replace(text=done.out, took_s=host.now() - began) if result and not done.rc else None
 
@@ -245,15 +245,13 @@ def _inject(host: Host, cib: str, injected: tuple[str, ...], *, folder: str, tim
     The plan is another call's: Pacemaker 3.0.0 prints none as XML in the one that injects.
     """
     path = f"{folder}/{INJECTED}"
-    _run_scheduler(
-        host, (*STATE_ARGV, "--save-input", path, *injected), cib, timeout=timeout, env=_draft_environment(folder)
-    )
+    _run_scheduler(host, (*STATE_ARGV, "--save-input", path, *injected), cib, folder, timeout=timeout)
     return host.read_bytes(path, GRAPH_LIMIT).decode()
 
 
-def _run_scheduler(host: Host, argv: tuple[str, ...], cib: str, **more: Any) -> Completed:
+def _run_scheduler(host: Host, argv: tuple[str, ...], cib: str, folder: str, **more: Any) -> Completed:
     try:
-        done = host.run(*argv, given=cib, **more)
+        done = host.run(*argv, given=cib, env=_draft_environment(folder), **more)
         if not _is_refusal(done):
             return done
         reason = ""
