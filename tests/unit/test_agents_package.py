@@ -39,7 +39,7 @@ ACTIONS = (
     *("follow_disks", "copy_firmware", "release_disks"),
 )
 
-UNREACHED_LINES = 4400
+UNREACHED_LINES = 4150
 """Of definitions that share a module with something that a program reaches. Split the module before you raise this."""
 
 LOAD_ALL = """\

@@ -23,7 +23,7 @@ ONLY_FOR_OTHER_ACTIONS = {
 
 PARTS = {
     "the stop and its proof": (
-        1250,
+        1170,
         {
             "kvmha.policy.guests.guest",
             "kvmha.policy.guests.guest_state",
@@ -40,26 +40,18 @@ PARTS = {
         },
     ),
     "libvirt's client": (
-        800,
+        520,
         {
-            "kvmha.tools.corosync.corosync_cfgtool",
-            "kvmha.tools.corosync.corosync_conf",
-            "kvmha.tools.corosync.detour",
             "kvmha.tools.libvirt",
             "kvmha.tools.libvirt.connection",
             "kvmha.tools.libvirt.migration",
-            "kvmha.tools.libvirt.migration_uri",
-            "kvmha.tools.libvirt.node",
-            "kvmha.tools.libvirt.node_files",
-            "kvmha.tools.libvirt.processors",
             "kvmha.tools.libvirt.start_objects",
             "kvmha.tools.libvirt.states",
             "kvmha.tools.libvirt.traced_binding",
-            "kvmha.tools.network.network_path",
         },
     ),
     "what is saved, and a guest that waits for others": (
-        250,
+        225,
         {
             "kvmha.resources.virtual_domain.stopping.saved_state",
             "kvmha.resources.virtual_domain.starting.start_wait",
@@ -69,7 +61,7 @@ PARTS = {
         },
     ),
     "the look at DRBD": (
-        300,
+        280,
         {
             "kvmha.policy.drbd.replica",
             "kvmha.resources.drbd.held_mark",
@@ -80,7 +72,7 @@ PARTS = {
         },
     ),
     "the definition, for a guest without a state file or with a new UUID": (
-        900,
+        790,
         {
             "kvmha.resources.virtual_domain.cluster_definition",
             "kvmha.resources.virtual_domain.definition",
@@ -90,15 +82,14 @@ PARTS = {
             "kvmha.store.decoding",
             "kvmha.tools.domain",
             "kvmha.tools.domain.disks",
-            "kvmha.tools.domain.editor",
-            "kvmha.tools.domain.graphics_passwords",
+            "kvmha.tools.pacemaker",
             "kvmha.tools.pacemaker.block_query",
             "kvmha.tools.pacemaker.guest_definitions",
             "kvmha.tools.pacemaker.node_attributes",
         },
     ),
     "the trace": (
-        400,
+        350,
         {
             "kvmha.host.dates",
             "kvmha.ocf.tracing",
@@ -111,7 +102,7 @@ PARTS = {
         },
     ),
     "what each action of the agent has": (
-        2300,
+        2210,
         {
             "VirtualDomain",
             "kvmha",
@@ -151,8 +142,8 @@ BY_NAME = {
     "kvmha.ocf.tracing._open_destination": "a field",
     "kvmha.record.Record._values": "a field",
     "kvmha.record.plain": "a field",
-    "kvmha.tools.libvirt.Libvirt.disable_restart": "a constant of libvirt",
-    "kvmha.tools.libvirt.Libvirt.shutdown": "a constant of libvirt",
+    "kvmha.tools.libvirt.LocalLibvirt.disable_restart": "a constant of libvirt",
+    "kvmha.tools.libvirt.LocalLibvirt.shutdown": "a constant of libvirt",
     "kvmha.tools.libvirt.traced_binding._Traced.__getattr__": "the trace passes a call on",
     "kvmha.tools.libvirt.traced_binding._Traced._call": "the trace passes a call on",
     "kvmha.tools.libvirt.traced_binding._Traced._name_error": "a constant of libvirt",

@@ -168,9 +168,9 @@ class VirtualDomain(Agent):
 
     def find_fencing_wait(self) -> str:
         """Return that I/O waits for a fencing, or did so a moment ago; or nothing."""
-        from kvmha.resources.drbd import fencing_wait
+        from kvmha.resources.virtual_domain.disks import drbd_disks
 
-        return "I/O on this node has had to wait for a fencing" if fencing_wait.is_recent(self) else ""
+        return drbd_disks.find_fencing_wait(self)
 
     def find_shared_fault(self, guest: GuestIdentity) -> str:
         """Return such a fault that takes commands to find, right before a restart: a storage that is full, or lost."""

@@ -6,7 +6,8 @@ import pytest
 
 from kvmha.cli.completion import find_candidates
 from kvmha.cli.main import VERBS, main, make_parser
-from kvmha.tools.pacemaker.cib_names import CIB_FILE, CibNames, read_names
+from kvmha.tools.pacemaker import CIB_FILE
+from kvmha.tools.pacemaker.cib_names import CibNames, read_names
 from tests.fakes import FakeHost
 
 

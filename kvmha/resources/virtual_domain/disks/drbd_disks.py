@@ -14,7 +14,7 @@ import re
 from kvmha.host import CommandError
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
-from kvmha.resources.drbd import dual_primary, held_mark, openers
+from kvmha.resources.drbd import dual_primary, fencing_wait, held_mark, openers
 from kvmha.resources.drbd.held_role import HeldRole
 from kvmha.tools.qemu import qemu_process
 
@@ -43,6 +43,11 @@ HOOK_PREFIX = "kvmha's hook: "
 
 NOT_PROMOTED = r"'/dev/drbd[^']*': (Wrong medium type|Read-only file system)"
 """QEMU's words for a device that is not promoted."""
+
+
+def find_fencing_wait(agent: VirtualDomain) -> str:
+    """Return that DRBD on this node waits for a fencing, or did so a moment ago; or nothing."""
+    return "I/O on this node has had to wait for a fencing" if fencing_wait.is_recent(agent) else ""
 
 
 def for_each(host: Host, roles: Sequence[HeldRole], act: Callable[[HeldRole], object]) -> None:

@@ -106,9 +106,9 @@ def prefer_node(root: Element, resource: str, node: str) -> None:
 
 def add_guest(root: Element, name: str, utilization: dict[str, int], priority: int = 0) -> None:
     """Add a guest that takes so much of its node."""
-    primitive = root.makeelement(
-        "primitive", {"id": name, "class": "ocf", "provider": "kvmha", "type": "VirtualDomain"}
-    )
+    primitive = root.makeelement("primitive", {"id": name})
+    for attribute, value in (("class", "ocf"), ("provider", "kvmha"), ("type", "VirtualDomain")):
+        primitive.set(attribute, value)
     find_or_add_section(root, "resources").append(primitive)
     set_value(root, primitive, "instance_attributes", "config", GUEST_CONFIGS.entry(name).path)
     set_value(root, primitive, "meta_attributes", "allow-migrate", "true")

@@ -16,8 +16,7 @@ from kvmha.store.files import COLD_START, SHUTDOWN_REQUEST, VERSION_RAISED
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf, corosync_quorumtool
 from kvmha.tools.fencing import fence_agent
-from kvmha.tools.pacemaker import cib, crm_mon, stonith_admin
-from kvmha.tools.pacemaker.cib_names import CIB_FILE
+from kvmha.tools.pacemaker import CIB_FILE, cib, crm_mon, stonith_admin
 from kvmha.tools.systemd import systemctl
 from tests.fakes import FakeHost
 from tests.unit.cluster.state import test_fence_trials as trials

@@ -13,9 +13,8 @@ from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node, Resourc
 from kvmha.policy.sites.site import Replica, SiteState
 from kvmha.policy.sites.site_switch import Taken
 from kvmha.store import blocks
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import CIB_FILE, cib
 from kvmha.tools.pacemaker.cib import own_properties, site_records
-from kvmha.tools.pacemaker.cib_names import CIB_FILE
 from tests.fakes import FakeHost
 from tests.unit.features.backup.test_cluster_records import DESCRIPTION
 from tests.unit.fixed_cib import (
