@@ -165,7 +165,9 @@ def _check_priority_delay_tie(facts: Facts) -> Iterator[RuleResult]:
     if pair is None or not delay or any(pair[3]):
         return
     first, second, fixed, _ = pair
-    if fixed[0] == fixed[1]:
+    # The survivor's timer may lay an equal delay over the configured one, for as long as the priorities differ.
+    configured = {sum(_list_configured_delays(facts, node).values()) for node in (first, second)}
+    if fixed[0] == fixed[1] and (len(configured) == 1 or not _is_steered(facts)):
         yield Problem(
             subject=f"{first} and {second}",
             message="no delay while the guests of both nodes have the same total priority: after a split both nodes "
@@ -175,6 +177,10 @@ def _check_priority_delay_tie(facts: Facts) -> Iterator[RuleResult]:
             yaml="timing: {fencing_delay: 5}",
             commands=_delay_commands(facts, first, second),
         )
+
+
+def _is_steered(facts: Facts) -> bool:
+    return any(device != device.as_configured() for node in facts.node_names for device in _list_devices(facts, node))
 
 
 def _check_priority_delay_idle(facts: Facts) -> Iterator[RuleResult]:
