@@ -78,7 +78,8 @@ export function query(...words) {
 export async function queryWith(options, ...words) {
     const {out, error} = await run(["kvmha", ...words, "--json"], options);
     try {
-        return {value: JSON.parse(out), error};
+        const value = JSON.parse(out);
+        return {value: value?.refusal ? null : value, error};
     } catch {
         return {value: null, error: error || "kvmha has printed no JSON"};
     }
@@ -156,8 +157,13 @@ export function converse(argv) {
  */
 export function watch(words, onValue, onEnd) {
     let stop = () => {}, timer = 0;
+    /** @param {string} line */
+    const take = line => {
+        const value = JSON.parse(line);
+        if (!value.refusal) onValue(value);
+    };
     const start = () => {
-        stop = follow(["kvmha", ...words, "--watch", "--json"], line => onValue(JSON.parse(line)), reason => {
+        stop = follow(["kvmha", ...words, "--watch", "--json"], take, reason => {
             timer = window.setTimeout(start, 15000);
             onEnd(reason);
         });

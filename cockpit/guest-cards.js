@@ -96,7 +96,7 @@ export function logCard(answers, guest) {
         const {code, out, error} = await run(["kvmha", "log", "--guest", guest, "--since", since.value, "--json"]);
         // What follows the last newline is no whole line.
         const lines = out.split("\n").slice(-MOST_LINES - 1, -1).reverse().map(line => JSON.parse(line));
-        return {value: code && !lines.length ? null : lines, error};
+        return {value: code && (!lines.length || lines[0].refusal) ? null : lines, error};
     }, 600);
     return {answer, element: card("Log", [answer.age(), since], answer.part(renderLog))};
 }

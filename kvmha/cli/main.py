@@ -19,7 +19,8 @@ import kvmha
 from kvmha import running_command
 from kvmha.errors import PREFIX, UserError, describe_error
 from kvmha.host import SIGPIPE, CommandError, CommandMissing, Host
-from kvmha.remedy import with_remedy
+from kvmha.record import plain
+from kvmha.remedy import printed_remedies, subject_of, with_remedy
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -274,6 +275,7 @@ class Parser(argparse.ArgumentParser):
 
     def error(self, message: str) -> NoReturn:
         """Leave with the exit code for bad input."""
+        _print_refusal(message)
         self.exit(BAD_INPUT, f"{self.prog}: {message}; {self._hint or f'see {self.prog} --help'}\n")
 
     def format_help(self) -> str:
@@ -360,4 +362,15 @@ def _list_verbs(*, with_subverbs: bool) -> dict[str, list[str]]:
 
 def _print_error(message: str, code: int) -> int:
     print(PREFIX + message, file=sys.stderr)
+    if code == BAD_INPUT:
+        _print_refusal(message)
     return code
+
+
+def _print_refusal(message: str) -> None:
+    """Under --json, tell the program that reads the output why there is no result."""
+    if "--json" in running_command.words.get():
+        import json
+
+        refusal = {"message": message, "subject": subject_of(message), "remedies": plain(printed_remedies(message))}
+        print(json.dumps({"refusal": refusal}))

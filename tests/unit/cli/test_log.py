@@ -78,8 +78,12 @@ def test_no_line_sends_commands_to_the_terminal(host, capsys):
 
 
 def test_of_one_guest_its_lines_by_fields_by_name_and_by_libvirts_name(host, capsys):
-    claim = entry(NOW - 4, "pacemaker-attrd", "notice: Setting kvmha-claims[n1]: (unset) -> {'guests':['web1']}")
-    host.commands[cluster_log.all_argv(SINCE)] += f"\n{claim}"
+    for by, text in (
+        ("attrd", "Setting kvmha-claims[n1]: (unset) -> {'guests':['web1']}"),
+        ("attrd", "Setting kvmha-lock-times[n2]: web1=90 -> web1=90 db1=90"),
+        ("controld", "Transition 7 aborted by status-2-kvmha-lock-times doing modify kvmha-lock-times=web1=90"),
+    ):
+        host.commands[cluster_log.all_argv(SINCE)] += "\n" + entry(NOW - 4, f"pacemaker-{by}", f"notice: {text}")
     assert main(["log", "--guest", "web1", "--node", "n1", "--node", "n2"], host) == 0
     out = capsys.readouterr().out
     assert [line.split()[2] for line in out.splitlines()] == ["n1", "n2", "n1"]
@@ -150,3 +154,12 @@ def test_a_date_is_that_of_this_machine(text):
 def test_what_is_no_time_that_has_passed_is_refused(text):
     with pytest.raises(UserError, match="--since"):
         log.parse_since(text, now=NOW)
+
+
+def test_under_json_a_refusal_is_json_too(host, capsys):
+    assert main(["log", "--json", "--node", "n9"], host) == 2
+    printed = capsys.readouterr()
+    assert printed.err == f"kvmha: {json.loads(printed.out)['refusal']['message']}\n"
+    with pytest.raises(SystemExit):
+        main(["log", "--json", "--nod"], host)
+    assert json.loads(capsys.readouterr().out)["refusal"]["message"] == "argument --node: expected one argument"
