@@ -51,4 +51,5 @@ def gather_points(
             remedy = join(", then ", _RESTART[1:]).format(node=node)
         elif any(other != fault for _node, other, _path in faults) or _may_refuse_drain(status):
             remedy = with_condition("when all else is well:", remedy)
-    return (ProtectionPoint(name="files", level=REDUCED, said=problems, remedy=remedy),)
+    point = ProtectionPoint(name="files", level=REDUCED, said=problems, remedy=remedy, part="file system")
+    return (point.replace(subjects=tuple(dict.fromkeys(node for node, _fault, _path in faults))),)

@@ -136,7 +136,7 @@ def with_findings(
     ]
     if len(points) > MOST_LINES:
         more = f"{len(points) - MOST_LINES + 1} more"
-        points[MOST_LINES - 1 :] = [points[MOST_LINES - 1].replace(said=more, remedy=advise(CHECK), guests=())]
+        points[MOST_LINES - 1 :] = [points[MOST_LINES - 1].replace(said=more, remedy=advise(CHECK), guests=(), part="")]
     if not findings:
         points = [_make_well_point(facts, reports)]
     reasons: dict[str, str] = {}
@@ -204,7 +204,8 @@ def _make_point(finding: Finding, age: str, snapshot: ClusterSnapshot) -> Protec
     doubt = ", in the worst case" if finding.is_assumed else ""
     message = f"{subjects}: {finding.message}{doubt}{age} [{finding.rule}]"
     guests = tuple(guest.name for guest in snapshot.guests if guest.name in finding.subjects)
-    return ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy, guests=guests)
+    point = ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy, guests=guests)
+    return point.replace(part="link", subjects=finding.subjects) if finding.rule == "network-cut" else point
 
 
 def _find_concerned(finding: Finding, snapshot: ClusterSnapshot) -> set[str]:

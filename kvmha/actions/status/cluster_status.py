@@ -39,6 +39,7 @@ from kvmha.policy.cluster import stopped_resources
 from kvmha.policy.cluster.claims import Claim
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.disks.pools import MAKING
+from kvmha.policy.drbd.redundancy import Redundancy
 from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.policy.hosts import early_warnings
 from kvmha.policy.protection import (
@@ -53,6 +54,9 @@ from kvmha.policy.protection import (
     libvirt_point,
     recovery_verdict,
 )
+from kvmha.policy.protection.broken_parts import DiskHome
+from kvmha.policy.protection.causes import diagnose
+from kvmha.policy.protection.data_points import find_failed_disks
 from kvmha.policy.protection.guests import as_watched
 from kvmha.policy.protection.records import Level, NodeLoss
 from kvmha.policy.recovery import node_losses, server_room_losses
@@ -163,7 +167,15 @@ def gather_status(
         status = status.replace(losses=_list_losses(host, snapshot, source, source.status))
     if stopped_resources.is_start_delayed(snapshot):
         status = status.replace(points=tuple(map(_postpone_changes, status.points)))
-    return snapshot, status
+    return snapshot, diagnose(status, snapshot, live.redundancies, _list_homes(snapshot, source), here)
+
+
+def _list_homes(snapshot: ClusterSnapshot, source: Source) -> dict[str, DiskHome]:
+    if not find_failed_disks(snapshot):
+        return {}
+    from kvmha.actions.status.pool_status import list_homes
+
+    return list_homes(source.document.records, source.pools, [node.name for node in snapshot.members])
 
 
 def _postpone_changes(point: ProtectionPoint) -> ProtectionPoint:
@@ -194,6 +206,7 @@ class _LiveAnswers(Record):
     reports: dict[str, NodeReport]
     power: Sequence[ProtectionPoint]
     local_drbd: Sequence[ProtectionPoint]
+    redundancies: Sequence[Redundancy]
     claims: Sequence[Claim] | None
 
 
@@ -201,19 +214,21 @@ def _query_all(host: Host, scheduler: _Scheduler, answers: SchedulerAnswers, fol
     """Ask the scheduler and the nodes at the same time."""
     source = scheduler.source
     is_changed = answers.is_outdated(source)
-    _, _, libvirt, reports, power, local_drbd, held = run_parallel(
+    _, _, libvirt, reports, power, (local_drbd, redundancies), held = run_parallel(
         lambda: answers.update(host, source, folder),
         lambda: scheduler.prepare_losses() if is_changed else None,
         lambda: _query_libvirt(host, source, answers.domains),
         lambda: node_report.query_reports(host, _list_online(source)),
         lambda: power_status.gather_points(host, source),
-        lambda: _local_drbd(host, source.document.records) if source.status is not None else (),
+        lambda: _local_drbd(host, source.document.records) if source.status is not None else ((), ()),
         lambda: command_status.query_claims(host) if source.status is not None else None,
     )
     if answers.answering != libvirt.answered:
         answers.answering = libvirt.answered
         answers.left_down = None
-    return _LiveAnswers(libvirt=libvirt, reports=reports, power=power, local_drbd=local_drbd, claims=held)
+    return _LiveAnswers(
+        libvirt=libvirt, reports=reports, power=power, local_drbd=local_drbd, redundancies=redundancies, claims=held
+    )
 
 
 def _with_losses(
@@ -375,30 +390,31 @@ def _list_disks_being_made(live: Cib) -> set[str]:
     return set()
 
 
-def _local_drbd(host: Host, live: Cib) -> tuple[ProtectionPoint, ...]:
-    """Return the state of DRBD on this node, which has more than the promotion scores in the cluster."""
+def _local_drbd(host: Host, live: Cib) -> tuple[Sequence[ProtectionPoint], Sequence[Redundancy]]:
+    """Return the points and the state of DRBD on this node, which has more than the promotion scores in the cluster."""
     if not host.exists(drbd.LOADED):
-        return ()
+        return (), ()
     from kvmha.actions.status import resync_status
     from kvmha.resources.drbd import lasting_file, local_replica
 
     being_made = _list_disks_being_made(live)
+    point = ProtectionPoint(name="drbd here", level=UNKNOWN, said="")
     try:
         local = [each for each in local_replica.gather_redundancies(host) if each.resource not in being_made]
         resync = resync_status.gather_points(host) if any(each.copies < each.wanted for each in local) else ()
     except CommandError as error:
-        return (ProtectionPoint(name="drbd here", level=UNKNOWN, said=f"DRBD does not answer: {error}"),)
+        return [point.replace(said=f"DRBD does not answer: {error}")], ()
     except OSError as error:
-        return (ProtectionPoint(name="drbd here", level=UNKNOWN, said=lasting_file.describe_error(error)),)
-    levels: dict[HealthLevel, Level] = {"well": WELL, "reduced": REDUCED, "failed": BAD}
-    reduced = [redundancy for redundancy in local if redundancy.level != "well"]
-    if local and not reduced:
-        message = f"{format_count(len(local), 'resource')}, all replicas up to date"
-        return (ProtectionPoint(name="drbd here", level=WELL, said=message),)
-    return resync + tuple(
-        ProtectionPoint(name="drbd here", level=levels.get(redundancy.level, UNKNOWN), said=redundancy.sentence)
-        for redundancy in reduced
-    )
+        return [point.replace(said=lasting_file.describe_error(error))], ()
+    levels: dict[HealthLevel, Level] = {"reduced": REDUCED, "failed": BAD}
+    points = [
+        point.replace(level=levels.get(each.level, UNKNOWN), said=each.sentence, subjects=(each.resource,))
+        for each in local
+        if each.level != "well"
+    ]
+    if local and not points:
+        points = [point.replace(level=WELL, said=f"{format_count(len(local), 'resource')}, all replicas up to date")]
+    return (*resync, *points), local
 
 
 def _judge_drbd_roles(host: Host, snapshot: ClusterSnapshot, status: ClusterStatus) -> tuple[ProtectionPoint, ...]:

@@ -62,7 +62,8 @@ class GuestAgents:
                 problem = f"its {part} does not answer" if len(hit) == 1 else f"their {part}s do not answer"
                 problems.append(f"{format_first_three(hit)}: {problem}")
         remedy = advise(f"kvmha guest restart {names[0]} --force", condition="if its console shows that it hangs:")
-        return (ProtectionPoint(name="guests", level=REDUCED, said="; ".join(problems), remedy=remedy, guests=names),)
+        point = ProtectionPoint(name="guests", level=REDUCED, said="; ".join(problems), remedy=remedy, guests=names)
+        return (point.replace(part="guest", subjects=names),)
 
 
 def _list_guests(live: Cib, status: ClusterStatus, answers: LibvirtAnswers, node: str) -> Iterator[Resource]:

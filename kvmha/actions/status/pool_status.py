@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Collection, Mapping, Sequence
 
 from kvmha.actions.pools import replica_bans, stored_samples
@@ -11,9 +12,10 @@ from kvmha.host import Host
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.disks import pool_state
 from kvmha.policy.disks.pool_state import PoolProblem, PoolSample
-from kvmha.policy.disks.pools import PoolDisk
+from kvmha.policy.disks.pools import FULL_PERCENT, PoolDisk
 from kvmha.policy.protection import REDUCED, UNKNOWN, ProtectionPoint, ProtectionStatus
-from kvmha.policy.protection.data_points import find_failed_disks
+from kvmha.policy.protection.broken_parts import DiskHome
+from kvmha.policy.protection.data_points import advise_new_disk, find_failed_disks
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Cib, pool_disks
 
@@ -43,6 +45,8 @@ def with_pools(
             said=pool_state.describe_pool(state, now=now),
             remedy=state.remedy,
             summary="" if state.problems else pool_state.describe_fill(state),
+            part="pool" if (state.used_percent or 0.0) > FULL_PERCENT else "",
+            subjects=(state.name,),
         )
         for state in states
     ]
@@ -61,13 +65,18 @@ def _with_failed_disks(sample: PoolSample, failed: Mapping[str, set[str]], disks
         PoolProblem(
             level=REDUCED,
             said=f"the disk of {sample.place} on {node} has failed",
-            remedy=advise(
-                f"kvmha pool repair {node} --device DEVICE --pool {sample.name}",
-                condition=f"put a new disk into {node}, and run",
-                blanks=["DEVICE"],
-            ),
+            remedy=advise_new_disk(node, sample.name),
         )
         for node in failed
         if failed[node] & names
     )
     return sample.replace(problems=(*problems, *sample.problems))
+
+
+def list_homes(live: Cib, pools: Sequence[Pool], nodes: Sequence[str]) -> dict[str, DiskHome]:
+    """Return where each DRBD resource of the pools lies; nothing if the records cannot be read."""
+    devices = {pool.name: {node: pool.find_device(node) for node in nodes} for pool in pools if pool.drbd}
+    with contextlib.suppress(UserError):
+        disks = (disk for disk in pool_disks.read(live).values() if disk.pool in devices)
+        return {disk.name: DiskHome(pool=disk.pool, devices=devices[disk.pool]) for disk in disks}
+    return {}

@@ -128,7 +128,7 @@ def _judge_notes(host: Host, live: Cib, status: ClusterStatus) -> Iterator[Prote
         if not is_due or power_on.is_set_aside(host, status, live, node):
             continue
         if (fencings := boot_loop.read(host, node)).is_loop:
-            yield _point(REDUCED, *boot_loop.describe(node, fencings))
+            yield _point(REDUCED, *boot_loop.describe(node, fencings)).replace(part="host", subjects=(node,))
         else:
             when = f"this node does it in {format_duration(power_on.OVERDUE_S + 60 - age_s)} at the latest"
             text = f"{node}: fenced {format_duration(age_s)} ago, and not switched on yet; {when}"

@@ -25,6 +25,7 @@ def add(subparsers: Any) -> None:
     parser.add_argument(
         "--pairs", action="store_true", help="check the capacity after the loss of any two nodes, instead of one"
     )
+    parser.add_argument("--verbose", action="store_true", help="beside a cause also its symptoms, and what is well")
     parser.add_argument("--watch", action="store_true", help="full screen, updated every few seconds; Ctrl-C ends it")
     parser.add_argument("--json", action="store_true", help="as JSON; with --watch one object per line")
     parser.add_argument(

@@ -7,7 +7,7 @@ import contextlib
 import json
 import sys
 import time
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kvmha.actions.status.cluster_status import gather_status, watch_status
 from kvmha.actions.status.status_feed import StatusFeed, format_status
@@ -15,8 +15,11 @@ from kvmha.cli import cluster_options
 from kvmha.errors import UserError
 from kvmha.host import Host, dates
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.protection import WELL
+from kvmha.policy.protection import WELL, ProtectionStatus
 from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery
+
+if TYPE_CHECKING:
+    from rich.console import Group
 
 NOT_WELL = 1
 """The exit code if anything is not well."""
@@ -36,10 +39,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
     else:
         from rich.console import Console
 
-        from kvmha.cli.monitoring.status_tables import render_status
-
         console = Console(highlight=False)
-        console.print(render_status(snapshot, status, taken_at=_describe_moment(snapshot), width=console.width))
+        console.print(_render(args, snapshot, status, console.width))
     return 0 if status.level == WELL else NOT_WELL
 
 
@@ -89,8 +90,11 @@ def _count_losses(args: argparse.Namespace) -> int:
     return 2 if args.pairs else 1
 
 
-def _describe_moment(snapshot: ClusterSnapshot) -> str:
-    return dates.format_local(snapshot.at, dates.CLOCK) if snapshot.at is not None else ""
+def _render(args: argparse.Namespace, snapshot: ClusterSnapshot, status: ProtectionStatus, width: int) -> Group:
+    from kvmha.cli.monitoring.status_tables import render_status
+
+    taken_at = dates.format_local(snapshot.at, dates.CLOCK) if snapshot.at is not None else ""
+    return render_status(snapshot, status, taken_at=taken_at, width=width, is_verbose=args.verbose)
 
 
 def _watch(args: argparse.Namespace, host: Host) -> int:
@@ -98,8 +102,6 @@ def _watch(args: argparse.Namespace, host: Host) -> int:
     from rich.console import Console
     from rich.live import Live
     from rich.text import Text
-
-    from kvmha.cli.monitoring.status_tables import render_status
 
     level = ""
     screen = Live(Text("reading the cluster"), console=Console(), screen=True, auto_refresh=False)
@@ -113,6 +115,5 @@ def _watch(args: argparse.Namespace, host: Host) -> int:
                 continue
             snapshot, status = update
             level = status.level
-            tables = render_status(snapshot, status, taken_at=_describe_moment(snapshot), width=screen.console.width)
-            screen.update(tables, refresh=True)
+            screen.update(_render(args, snapshot, status, screen.console.width), refresh=True)
     return 0 if level == WELL else NOT_WELL

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import textwrap
+from collections.abc import Sequence
 
-from rich.console import Group
+from rich.console import Group, RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from kvmha.cli.output import wrap_line
 from kvmha.policy.cluster.cluster_snapshot import ADDRESS, FENCING, GUEST, ClusterSnapshot
 from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL, GuestProtection, ProtectionPoint, ProtectionStatus
+from kvmha.policy.protection.records import Cause
+from kvmha.policy.values.formats import format_age, format_first
 
 STYLES = {WELL: "green", REDUCED: "yellow", BAD: "bold red", UNKNOWN: "yellow"}
 
@@ -20,31 +24,71 @@ GAP = 2
 
 MORE = " ..."
 
+MOST_NAMED = 5
 
-def render_status(snapshot: ClusterSnapshot, status: ProtectionStatus, *, taken_at: str, width: int) -> Group:
-    """Return the status as tables; ``taken_at`` is the time of the snapshot, ``width`` that of the terminal."""
+
+def render_status(
+    snapshot: ClusterSnapshot, status: ProtectionStatus, *, taken_at: str, width: int, is_verbose: bool = False
+) -> Group:
+    """Return the status as tables; ``taken_at`` is the time of the snapshot, ``width`` that of the terminal.
+
+    Causes come first. Beside them only ``is_verbose`` shows their symptoms, and what is well.
+    """
     head = Text.assemble(
         (snapshot.cluster or "cluster", "bold"), "  ", (status.level, STYLES[status.level]), f"  {taken_at}"
     )
+    parts: list[RenderableType] = [head, *(_format_cause(cause, snapshot.at, width) for cause in status.causes)]
+    if is_verbose or not status.causes:
+        parts += [_points_table(status.points, width), _nodes_table(snapshot), _guests_table(status)]
+    else:
+        others = [point for point in status.points if _needs_person(point) and not point.is_explained]
+        parts += [_points_table(others, width)] if others else []
+        parts += [_group_guests(status), Text("kvmha status --verbose shows all")]
     unread = [Text(f"ignored: {problem}", style=STYLES[UNKNOWN]) for problem in snapshot.unread]
-    return Group(head, "", _points_table(status, width), "", _nodes_table(snapshot), "", _guests_table(status), *unread)
+    return Group(head, *(each for part in parts[1:] for each in ("", part)), *unread)
 
 
-def _points_table(status: ProtectionStatus, width: int) -> Table:
+def _format_cause(cause: Cause, now: float | None, width: int) -> Text:
+    # The time may be by another node's clock.
+    age = f", {format_age(now - cause.since)}" if cause.since and now and cause.since <= now else ""
+    lines = (*cause.effects, "remedy: " + cause.remedy)
+    below = "".join(f"\n{wrap_line('    ' + line, width)}" for line in lines)
+    return Text.assemble((wrap_line(cause.said + age, width), "bold"), below)
+
+
+def _group_guests(status: ProtectionStatus) -> Table:
+    """Return a row for the guests of each state and node. Of those that are not in trouble it names a few."""
+    names: dict[tuple[str, str], list[str]] = {}
+    for guest in sorted(status.guests, key=lambda each: (each.shown_state in GUEST_STYLES, each.nodes)):
+        names.setdefault((guest.shown_state, " ".join(guest.nodes) or "-"), []).append(guest.name)
+    table = Table(box=None, padding=(0, GAP, 0, 0), header_style="bold")
+    for name in ("state", "on", "guests"):
+        table.add_column(name, overflow="fold")
+    for (state, nodes), guests in names.items():
+        shown = format_first(guests, MOST_NAMED if state in GUEST_STYLES else len(guests))
+        table.add_row(Text(state, style=GUEST_STYLES.get(state, STYLES[REDUCED])), nodes, Text(shown))
+    return table
+
+
+def _points_table(points: Sequence[ProtectionPoint], width: int) -> Table:
     table = Table(box=None, show_header=False, padding=(0, GAP, 0, 0), pad_edge=False)
     table.add_column(no_wrap=True)
     table.add_column(no_wrap=True)
     table.add_column(overflow="fold")
-    width -= max(len(point.title) for point in status.points) + GAP
-    width -= max(len(point.level) for point in status.points) + GAP
-    for point in status.points:
+    width -= max(len(point.title) for point in points) + GAP
+    width -= max(len(point.level) for point in points) + GAP
+    for point in points:
         table.add_row(point.title, Text(point.level, style=STYLES[point.level]), _format_point(point, width))
     return table
 
 
+def _needs_person(point: ProtectionPoint) -> bool:
+    return point.level != WELL or point.name == "unfinished"
+
+
 def _format_point(point: ProtectionPoint, width: int) -> Text:
-    """Return the text of a point. One that is well takes one line, but unfinished work needs a person all the same."""
-    if point.level != WELL or point.name == "unfinished":
+    """Return the text of a point; one line unless it needs a person."""
+    if _needs_person(point):
         return Text(f"{point.said}\nremedy: {point.remedy}" if point.remedy else point.said)
     text = point.said if len(point.said) <= width else point.summary or point.said
     return Text(textwrap.shorten(text, max(width, len(MORE)), placeholder=MORE))

@@ -26,6 +26,9 @@ class Redundancy(Record):
     """Nodes that should have one."""
     is_split: bool
     sentence: str
+    is_waiting: bool = False
+    """It tries to reach a peer, and has no connection."""
+    is_suspended: bool = False
 
 
 def judge_redundancy(replica: Replica, *, split: tuple[str, ...] = ()) -> Redundancy:
@@ -41,6 +44,8 @@ def judge_redundancy(replica: Replica, *, split: tuple[str, ...] = ()) -> Redund
         wanted=int(has_disk) + len(peers),
         is_split=any(peer.name in split for peer in replica.peers),
         sentence=f"{replica.resource}: {_describe_copies(replica, peers, split, copies, judged)}",
+        is_waiting=any(peer.connection not in (CONNECTED, STANDALONE) for peer in peers),
+        is_suspended=replica.suspended != "no",
     )
 
 

@@ -74,14 +74,16 @@ def make_points(reports: Mapping[str, RedundancyReport]) -> Iterator[ProtectionP
     if links := _list_links(reports):
         said = "; ".join(f"corosync's link {number} is dead between {one} and {other}" for number, one, other in links)
         node = max(sorted(reports), key=lambda name: len(reports[name].dead_links))
+        ends = tuple(sorted({end for _number, *pair in links for end in pair}))
         look = advise("corosync-cfgtool -s", "shows its address", node=node)
         remedy = f"repair its cable, switch or firewall before the last link fails; {look}"
-        yield ProtectionPoint(name=LINKS, level=REDUCED, said=said, remedy=remedy)
+        yield ProtectionPoint(name=LINKS, level=REDUCED, said=said, remedy=remedy, part="link", subjects=ends)
     if ending := [_describe(node, each.certificate) for node, each in sorted(reports.items()) if each.certificate]:
         said = f"{'; '.join(ending)}; after the end no guest migrates, and libvirt does not start"
         condition = "with ca-key.pem in the folder certificates:"
         remedy = advise("kvmha cluster setup cluster.yaml", "renews them", condition=condition)
-        yield ProtectionPoint(name=CERTIFICATES, level=REDUCED, said=said, remedy=remedy)
+        point = ProtectionPoint(name=CERTIFICATES, level=REDUCED, said=said, remedy=remedy, part="certificate")
+        yield point.replace(subjects=tuple(node for node in sorted(reports) if reports[node].certificate))
 
 
 def _list_links(reports: Mapping[str, RedundancyReport]) -> list[tuple[str, ...]]:

@@ -61,6 +61,12 @@ def find_failed_disks(snapshot: ClusterSnapshot) -> dict[str, set[str]]:
     return {node: names for node, names in failed.items() if names}
 
 
+def advise_new_disk(node: str, pool: str) -> str:
+    """Return the remedy for the failed disk of a pool."""
+    command = f"kvmha pool repair {node} --device DEVICE --pool {pool}"
+    return advise(command, condition=f"put a new disk into {node}, and run", blanks=["DEVICE"])
+
+
 def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
     """Say how old the copies of the running guests' UEFI variables and TPMs are, if any have such."""
     guests = [(guest.name, guest.firmware) for guest in snapshot.guests if guest.firmware and guest.nodes]

@@ -43,7 +43,7 @@ def judge_fencing(snapshot: ClusterSnapshot, now: float | None, here: str = "") 
     ill = [device.name for device in devices if device.is_failed or device.name in failed]
     if ill:
         remedy = advise("kvmha fence prove", "shows why") + "; the device is started again when it answers"
-        return point.replace(said=f"{', '.join(ill)} failed", remedy=remedy)
+        return point.replace(said=f"{', '.join(ill)} failed", remedy=remedy, part="fence device", subjects=tuple(ill))
     idle = [device.name for device in devices if not device.nodes]
     if idle:
         message = f"{', '.join(idle)}: stopped, so nothing monitors it"
@@ -53,7 +53,7 @@ def judge_fencing(snapshot: ClusterSnapshot, now: float | None, here: str = "") 
         remedy = (
             advise("pcs constraint", f"shows what keeps {idle[0]} from the nodes") if is_whole and not is_held else ""
         )
-        return point.replace(level=REDUCED, said=message, remedy=enable or remedy)
+        return point.replace(level=REDUCED, said=message, remedy=enable or remedy, subjects=tuple(idle))
     tried = _judge_trials(snapshot, now)
     if tried.level == BAD:
         return tried

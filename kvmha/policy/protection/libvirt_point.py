@@ -41,7 +41,8 @@ def with_answers(status: ProtectionStatus, snapshot: ClusterSnapshot, answers: L
         message = "; ".join(f"{node}: {error}" for node, error in answers.silent.items())
         remedy = advise("systemctl status libvirtd", node=next(iter(answers.silent)))
         remedy += "; if it runs, check the way of migrations"
-        points.append(ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy))
+        point = ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy)
+        points.append(point.replace(part="libvirt", subjects=tuple(answers.silent)))
     if not points and answers.answered:
         unasked = f"; cannot be asked from here on {', '.join(answers.unasked)}" if answers.unasked else ""
         points = [ProtectionPoint(name=POINT, level=WELL, said=f"answers on {', '.join(answers.answered)}{unasked}")]

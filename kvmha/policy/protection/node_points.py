@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.policy import quorum
 from kvmha.policy.cluster import stopped_resources
-from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.fencing import survivor
 from kvmha.policy.maintenance import cold_start
 from kvmha.policy.protection.records import (
@@ -54,34 +54,35 @@ NODE_REMEDIES = {
 }
 
 
+def describe_node(snapshot: ClusterSnapshot, node: Node) -> tuple[str, str]:
+    """Return why a node cannot run guests, and the remedy; both are empty if it can."""
+    states = {
+        "unclean, and its fencing has failed": node.is_unclean and node.has_failed_fencing,
+        "unclean": node.is_unclean,
+        "offline": not node.is_online,
+        "pending": node.is_pending,
+        "in maintenance": node.is_maintenance,
+        "in standby": node.is_standby,
+        "shutting down": node.attributes.get("shutdown", "0") != "0",
+    }
+    state = next(filter(states.get, states), "")
+    if not state:
+        return "", ""
+    # Until its update is done, its standby stays, also while it is offline; unless no other node can run guests.
+    is_updated = node.name == snapshot.updated_node and node.is_standby and not node.is_unclean
+    if is_updated and any(each.is_usable for each in snapshot.members):
+        return f"{node.name} is {state}", NODE_REMEDIES["being updated"].format(node=node.name)
+    remedy = NODE_REMEDIES[state].format(node=node.name)
+    if state == "in standby" and stopped_resources.is_start_delayed(snapshot):
+        remedy = with_condition(stopped_resources.AFTER_DELAY, remedy)
+    return f"{node.name} is {state}", remedy
+
+
 def judge_nodes(snapshot: ClusterSnapshot) -> ProtectionPoint:
     """Say which nodes cannot run guests."""
-    problems = []
-    remedies = []
-    is_any_usable = any(node.is_usable for node in snapshot.members)
-    for node in snapshot.nodes:
-        state = (
-            "unclean"
-            if node.is_unclean
-            else "offline"
-            if not node.is_online
-            else "pending"
-            if node.is_pending
-            else "in maintenance"
-            if node.is_maintenance
-            else "in standby"
-            if node.is_standby
-            else ""
-        )
-        if not state and node.attributes.get("shutdown", "0") != "0":
-            state = "shutting down"
-        state += ", and its fencing has failed" if node.is_unclean and node.has_failed_fencing else ""
-        problems += [f"{node.name} is {state}"] if state else []
-        # Until its update is done, its standby stays, also while it is offline; unless no other node can run guests.
-        is_updated = node.name == snapshot.updated_node and node.is_standby and not node.is_unclean and is_any_usable
-        remedies += [NODE_REMEDIES["being updated" if is_updated else state].format(node=node.name)] if state else []
-        if state == "in standby" and not is_updated and stopped_resources.is_start_delayed(snapshot):
-            remedies[-1] = with_condition(stopped_resources.AFTER_DELAY, remedies[-1])
+    described = [describe_node(snapshot, node) for node in snapshot.nodes]
+    problems = [problem for problem, _ in described if problem]
+    remedies = [remedy for _, remedy in described if remedy]
     if not problems:
         return ProtectionPoint(name="nodes", level=WELL, said=f"{len(snapshot.nodes)} nodes are online")
     level: Level = BAD if any(node.is_unclean for node in snapshot.nodes) else REDUCED

@@ -21,6 +21,11 @@ REDUCED: Final = "reduced"
 BAD: Final = "bad"
 UNKNOWN: Final = "unknown"
 
+Part = Literal[
+    "host", "disk", "link", "pool", "file system", "fence device", "libvirt", "clock", "certificate", "guest"
+]
+"""What can be broken. An earlier one may explain a later one."""
+
 ROOM = "room"
 
 NOT_BACK = "it would not come back"
@@ -39,6 +44,12 @@ class ProtectionPoint(Record):
     """The guests that its problem or its note is about."""
     summary: str = ""
     """Of a point that is well, the main thing, for a line that is too short for ``said``."""
+    part: Part | Literal[""] = ""
+    """What is broken, if the point itself names that."""
+    subjects: tuple[str, ...] = ()
+    """The nodes, pools, devices or DRBD resources that it is about, as far as a diagnosis needs them."""
+    is_explained: bool = False
+    """All that it says is among the causes, or follows from them."""
 
     _json_properties = ("remedies",)
 
@@ -51,6 +62,26 @@ class ProtectionPoint(Record):
     def title(self) -> str:
         """The name that people read; programs keep the name ``room``."""
         return "capacity" if self.name == ROOM else self.name
+
+
+class Cause(Record):
+    """A part that is broken, or a host that is away."""
+
+    part: Part
+    subjects: tuple[str, ...]
+    """The names of the nodes, pools, devices or guests."""
+    said: str
+    remedy: str
+    effects: tuple[str, ...] = ()
+    """What it costs, and what kvmha has done and will do."""
+    since: float | None = None
+
+    _json_properties = ("remedies",)
+
+    @property
+    def remedies(self) -> tuple[Remedy, ...]:
+        """The commands that ``remedy`` advises."""
+        return remedies_of(self.remedy)
 
 
 class StartWait(Record):
@@ -125,6 +156,7 @@ class ProtectionStatus(Record):
     failed_rules: tuple[str, ...] = ()
     """The rules of the cluster's check that count for the status, and have found something."""
     losses: tuple[NodeLoss, ...] = ()
+    causes: tuple[Cause, ...] = ()
 
     @property
     def level(self) -> Level:

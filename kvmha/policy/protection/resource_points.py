@@ -135,6 +135,12 @@ def judge_resources(snapshot: ClusterSnapshot, down: tuple[StoppedResource, ...]
     yield point.replace(level=level, remedy="" if stopped_resources.is_start_delayed(snapshot) else remedy)
 
 
+def advise_after_failure(snapshot: ClusterSnapshot, name: str) -> str:
+    """Return where to read why a resource has failed, and what follows."""
+    log = advise(f"kvmha log --guest {name}", "shows why")
+    return join("; ", filter(None, (log, _advise_clearing(snapshot, name))))
+
+
 def _advise_clearing(snapshot: ClusterSnapshot, name: str) -> str:
     """Return what clears a failure. --cleanup would restart a running guest that has migrated (seen with 2.1.5)."""
     resource = snapshot.resource(name)
@@ -231,11 +237,11 @@ def judge_actions(snapshot: ClusterSnapshot, twice: Sequence[ClusterGuest], answ
     # A guest that migrates depends on two nodes.
     if not broken and not failed and all(resource.pending != "Migrating" for resource in busy):
         return point
-    remedies = [advise(f"kvmha log --guest {broken[0]}", "shows why")] if broken else []
-    remedies += [_advise_clearing(snapshot, broken[0])] if broken and not twice else []
+    remedy = advise_after_failure(snapshot, broken[0]) if broken else ""
     if twice:
+        remedy = advise(f"kvmha log --guest {broken[0]}", "shows why")
         for domain, node in _list_second_copies(twice[0], answers)[:1]:
             destroy = advise(("virsh", "destroy", domain), node=node)
-            remedies = ["at once, " + destroy, "then check the guest's file systems"]
+            remedy = "at once, " + destroy + "; then check the guest's file systems"
     is_unwatched = any(resource.is_blocked for resource in as_watched(snapshot, answers).resources)
-    return point.replace(level=BAD if twice or is_unwatched else REDUCED, remedy=join("; ", filter(None, remedies)))
+    return point.replace(level=BAD if twice or is_unwatched else REDUCED, remedy=remedy)

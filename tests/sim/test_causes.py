@@ -1,0 +1,157 @@
+"""What kvmha status begins with after each fault, on each living node."""
+
+from __future__ import annotations
+
+import json
+import re
+
+import pytest
+
+from tests.sim import boot_loops, clocks, dead_disks, faults, hangs, lost_redundancy, pair, repeated_faults
+from tests.sim.ill_walk import pair_with_address as on_drbd
+from tests.sim.ill_walk import three_nodes_with_address as on_nfs
+from tests.sim.test_guards_of_guests import unmanage
+from tests.sim.tools import qemu
+from tests.sim.tools.libvirtd import Libvirtd
+
+pytestmark = [
+    pytest.mark.lasting_fault("the fault that is to be named"),
+    pytest.mark.covers("kvmha/policy/protection/"),
+]
+
+
+def inject(kind):
+    return lambda world: faults.inject(world, kind, world.nodes["n1"])
+
+
+def fail_disk(world):
+    dead_disks.fail_disk(world, "n1")
+
+
+def fail_reads(world):
+    dead_disks.fail_disk(world, "n1", "vg0", is_gone=False)
+
+
+def kill_link(world):
+    lost_redundancy.kill_link(world, "n1")
+
+
+def fill_pool(world):
+    pair.fill_pool(world, "n1", 96.0)
+    world.sleep(300)
+
+
+def lose_controller(world):
+    world.nodes["n1"].has_controller = False
+    world.changed()
+    world.sleep(400)
+
+
+def stop_libvirt(world):
+    world.nodes["n3"].part(Libvirtd).stop()
+
+
+def set_clock(world):
+    clocks.set_wrong(world, "n1", 86_400)
+
+
+def age_certificates(world):
+    lost_redundancy.age_certificates(world, "n1", 3)
+
+
+def hang_guest(world):
+    hangs.hang_main_loop(qemu.running(world.nodes["n1"])[0])
+
+
+def crash_guest(world):
+    repeated_faults.begin_crashes(world, "web1")
+
+
+def loop_boots(world):
+    boot_loops.begin(world, "n1")
+    world.sleep(900)
+
+
+def drain(world):
+    world.kvmha("n1", "drain n1", rc=0)
+
+
+DEAD_DISK = ("disk", "n1: the disk of pool fast has failed", "kvmha pool repair n1 --device DEVICE --pool fast")
+FENCED = ("host", "n1 is offline: it was fenced", "bring n1 back")
+NOT_FENCED = ("host", "n1 is lost, and its fencing has failed", "kvmha cluster start --without n1")
+DEAD_LINK = ("link", "corosync's link 1 is dead between n1 and n2", "repair its cable")
+NO_REPLICATION = ("link", "DRBD has no connection between n1 and n2", "repair its cable")
+DRAINED = ("host", "n1 is in standby", "kvmha undrain n1")
+
+FAULTS = {
+    "a disk vanishes": (on_drbd, fail_disk, *DEAD_DISK),
+    "a disk fails its reads": (on_drbd, fail_reads, *DEAD_DISK),
+    "a power cut in a pair": (on_drbd, inject(faults.POWER), *FENCED),
+    "a power cut among three": (on_nfs, inject(faults.POWER), *FENCED),
+    "no mains in a pair": (on_drbd, inject(faults.MAINS), *NOT_FENCED),
+    "no mains among three": (on_nfs, inject(faults.MAINS), *NOT_FENCED),
+    "a boot loop": (on_nfs, loop_boots, "host", "n1 is offline", "when n1 is repaired: kvmha cluster start"),
+    "a drain in a pair": (on_drbd, drain, *DRAINED),
+    "a dead link in a pair": (on_drbd, kill_link, *DEAD_LINK),
+    "a dead link among three": (on_nfs, kill_link, *DEAD_LINK),
+    "no replication": (on_drbd, inject(faults.REPLICATION), *NO_REPLICATION),
+    "no uplink": (on_drbd, inject(faults.UPLINK), "link", "n1: guests on br0 cannot be reached", "repair the cable"),
+    "a full pool": (on_drbd, fill_pool, "pool", r"pool fast: 9\d % used on n1", "lvextend"),
+    "a full /var": (on_nfs, inject(faults.FULL_VAR), "file system", "n1: /var is full", "free space in /var on n1"),
+    "a dead controller": (on_nfs, lose_controller, "fence device", "the fence device fence-n1 failed", "fence prove"),
+    "no libvirt": (on_nfs, stop_libvirt, "libvirt", "n3: libvirt is not reachable", "systemctl status libvirtd"),
+    "a wrong clock": (on_nfs, set_clock, "clock", "the clock of n1 is about .* ahead of n2 and n3", "chrony"),
+    "old certificates": (on_nfs, age_certificates, "certificate", "n1: .*cacert.pem ends within", "cluster setup"),
+    "a guest hangs": (on_nfs, hang_guest, "guest", "web1 hangs", "kvmha guest restart web1 --force"),
+    "a guest crashes": (on_nfs, crash_guest, "guest", "web1 has ended", "kvmha log --guest web1"),
+}
+"""For each its cluster, the part, how the cause begins, and words of its remedy."""
+
+
+def read_status(world, node):
+    return json.loads(world.kvmha(node, "status --json", rc=1).out)
+
+
+def list_unexplained(status):
+    return [point["said"] for point in status["points"] if point["level"] != "well" and not point["is_explained"]]
+
+
+@pytest.mark.parametrize(
+    "fault", [name if name == "a disk vanishes" else pytest.param(name, marks=pytest.mark.in_turns) for name in FAULTS]
+)
+def test_each_node_names_the_broken_part_and_nothing_else(fault):
+    build, begin, part, beginning, remedy = FAULTS[fault]
+    world = build()
+    begin(world)
+    world.sleep(60)
+    for node in (name for name, each in world.nodes.items() if each.is_up):
+        status = read_status(world, node)
+        causes = [(cause["part"], cause["said"]) for cause in status["causes"]]
+        assert ([each for each, _ in causes], list_unexplained(status)) == ([part], []), (node, causes)
+        assert re.match(beginning, causes[0][1]), (node, causes)
+        assert remedy in status["causes"][0]["remedy"]
+    text = world.kvmha("n2", "status", rc=1).out
+    print(text)
+    repeated_faults.end_all(world)
+    assert re.match(beginning, text.splitlines()[2])
+    assert len(text.splitlines()) <= 24
+
+
+@pytest.mark.in_turns
+def test_a_guest_whose_disk_waits_for_a_fencing_is_not_running():
+    world = on_drbd()
+    faults.inject(world, faults.MAINS, world.nodes["n1"])
+    world.sleep(60)
+    states = {guest["name"]: guest["run_state"] for guest in read_status(world, "n2")["guests"]}
+    assert states == {"web1": "lost", "db1": "lost", "mail": "frozen", "shop": "frozen"}
+
+
+@pytest.mark.in_turns
+def test_a_cause_hides_no_other_fault_and_verbose_hides_nothing():
+    world = on_drbd()
+    fail_disk(world)
+    world.sleep(60)
+    unmanage(world, "mail")
+    short, whole = (world.kvmha("n2", line, rc=1).out for line in ("status", "status --verbose"))
+    assert ("mail: not managed" in short, "drbd here" in short) == (True, False)
+    assert ("the disk of pool fast has failed" in whole, "drbd here" in whole) == (True, True)
