@@ -59,8 +59,13 @@ def hold(host: Host, refusal: str, *, is_dry_run: bool = False) -> Iterator[None
 
 
 @contextlib.contextmanager
-def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal: str) -> Iterator[None]:
-    """Hold the lock of that name, if none of these nodes holds it. Raises UserError, also if one cannot be asked."""
+def hold_everywhere(
+    access: NodeAccess, nodes: Iterable[str], name: str, refusal: str, is_off: Callable[[str], bool] = lambda _: False
+) -> Iterator[None]:
+    """Hold the lock of that name, if none of these nodes holds it.
+
+    Raises UserError, also if one cannot be asked, unless that one ``is_off``.
+    """
     path = f"{CLUSTER_LOCKS.path}/{name}"
     held = access.host.lock(path, timeout=WAIT_S)
     if held is None:
@@ -72,6 +77,8 @@ def hold_everywhere(access: NodeAccess, nodes: Iterable[str], name: str, refusal
         answers = access.host.call_in_parallel(calls, what="ssh", timeout=ASK_TIMEOUT_S + 2.0)
         for node, is_held_there in zip(others, answers):
             if isinstance(is_held_there, CommandError):
+                if is_off(node):
+                    continue
                 raise UserError(about(node, f"{is_held_there} (check that root can log in there by ssh)"))
             if isinstance(is_held_there, BaseException):
                 raise is_held_there

@@ -1929,8 +1929,8 @@ pool-delete-open-device:
 
 pool-node-not-certainly-off:
   harm: a disk is made, grown or deleted alone while the other host may still run
-  file: actions/pools/absent_nodes.py
-  text: 'if not (status.has_majority and status.is_fencing_on):'
+  file: tools/pacemaker/crm_mon.py
+  text: 'if not (self.has_majority and self.is_fencing_on):'
   instead: 'if False:'
   tests:
     - unit/actions/pools/test_drbd_storage.py::test_a_node_that_is_not_seen_is_not_off_without_quorum_and_fencing

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.features.migration.balance import Balance
 from kvmha.features.snapshots.snapshot_images import GuestImages
-from tests.sim import clusters
+from tests.sim import clusters, invariants
 from tests.sim.moments import held, held_at_call
 from tests.sim.test_meetings import stopped_guest
 from tests.sim.verbs.sites import replicated
@@ -30,3 +30,9 @@ def test_one_pull_writes_a_site_replica_at_a_time():
         second = world.kvmha("b2", "site pull")
         assert "web1: another command works on its site replica, on b1" in second.out + second.err
     assert first.done.rc == 0
+
+
+def test_a_node_that_has_just_died_holds_no_lock():
+    world = clusters.three_nodes()
+    invariants.cut_power(world, world.nodes["n3"])
+    world.kvmha("n1", "guest clone web1 vm7 --keep-identity", rc=0)

@@ -23,6 +23,7 @@ from kvmha.actions.admission.author import find_author
 from kvmha.actions.command_frame import progress, tasks, unfinished
 from kvmha.actions.command_frame.claims import Claimant
 from kvmha.actions.command_frame.tasks import TaskResult
+from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UNCHANGED, UserError, advise_again, says_unchanged, without_unchanged
 from kvmha.host import CommandError, Host
 from kvmha.host.interruption import InterruptibleByDefault
@@ -33,6 +34,8 @@ from kvmha.policy.cluster.secret_names import hide_addresses, hide_logins
 from kvmha.policy.cluster.unfinished_work import UnfinishedWork
 from kvmha.remedy import about, with_remedy
 from kvmha.tools.pacemaker.cib import Document
+
+FENCING_WAIT_S = 60.0
 
 CALLER = "KVMHA_TASK"
 """The variable by which a command tells another one that this is a step of it."""
@@ -143,8 +146,16 @@ class Operation:
         Raises UserError.
         """
         if name not in self._locks:
-            self._stack.enter_context(lock.hold_everywhere(self._access, nodes, name, refusal))
+            self._stack.enter_context(lock.hold_everywhere(self._access, nodes, name, refusal, self._is_off))
             self._locks.add(name)
+
+    def _is_off(self, node: str) -> bool:
+        """Tell whether a silent node has just died, and is fenced by now or soon."""
+        live = LiveCluster(self._access.host)
+        status = live.try_status()
+        if status is not None and any(each.is_unclean for each in status.nodes):
+            live.wait_until(lambda now: now.status.has_majority, FENCING_WAIT_S, 1.0)
+        return status is not None and node in live.status.off_nodes
 
     def hold_disks_lock(self, guest: str, nodes: Iterable[str]) -> None:
         """Be the only one that works on a guest's disks, of the commands whose claims of kind READ share it."""

@@ -9,16 +9,9 @@ from kvmha.tools.pacemaker.agent_names import DRBD_AGENT
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
 
-def list_off(status: ClusterStatus) -> set[str]:
-    """Return the nodes that were fenced, or have left in order."""
-    if not (status.has_majority and status.is_fencing_on):
-        return set()
-    return {node.name for node in status.nodes if not (node.is_online or node.is_pending or node.is_maintenance)}
-
-
 def list_absent(status: ClusterStatus) -> set[str]:
-    """Return these nodes, and those in standby on which the cluster has stopped all replicas."""
+    """Return the nodes that are off, and those in standby on which the cluster has stopped all replicas."""
     replicas = (each for each in status.resources if each.agent == DRBD_AGENT and each.pending != "Monitoring")
     busy = {node for each in replicas for node in each.nodes}
     drained = {node.name for node in status.nodes if node.is_online and node.is_standby and not node.is_maintenance}
-    return list_off(status) | (drained - busy if status.has_majority else set())
+    return status.off_nodes | (drained - busy if status.has_majority else set())

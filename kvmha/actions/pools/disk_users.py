@@ -7,7 +7,6 @@ import functools
 import os
 from collections.abc import Iterable
 
-from kvmha.actions.pools import absent_nodes
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS, KEPT, definition_path
 from kvmha.cluster.state import steady_clock
@@ -54,7 +53,7 @@ def query_users(pools: ClusterPools, document: Document) -> DiskUsers:
     answers = dict(zip(nodes, host.call_in_parallel(calls, what="kvmha", timeout=NODE_TIMEOUT_S + 5)))
     found = {node: answer for node, answer in answers.items() if isinstance(answer, NodeUsers)}
     silent = {node: f"{node} cannot be asked: {answer}" for node, answer in answers.items() if node not in found}
-    off = {node: silent.pop(node) for node in sorted(absent_nodes.list_off(pools.live.status) & silent.keys())}
+    off = {node: silent.pop(node) for node in sorted(pools.live.status.off_nodes & silent.keys())}
     return pool_users.combine(found, list(silent.values()), now=host.wall_clock()).replace(off=off)
 
 

@@ -76,7 +76,7 @@ class DrbdStorage(PoolStorage):
     @property
     def off(self) -> str:
         """That node, unless it is only drained."""
-        return self.absent if self.absent in absent_nodes.list_off(self.status) else ""
+        return self.absent if self.absent in self.status.off_nodes else ""
 
     def _without_absent(self, *nodes: str) -> tuple[str, ...]:
         return tuple(node for node in nodes if node != self.absent)
@@ -120,7 +120,7 @@ class DrbdStorage(PoolStorage):
     def _find_absence(self, name: str) -> str:
         node = self.status.node(name)
         if node is None or not node.is_online:
-            if name not in absent_nodes.list_off(self.status):
+            if name not in self.status.off_nodes:
                 return with_remedy(f"{name} is away, and may still run", "see " + advise("kvmha status"))
             return f"{name} is away, and this pool cannot be changed without it (bring it back first)"
         if node.is_standby:

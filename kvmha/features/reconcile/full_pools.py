@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 from kvmha import alert
 from kvmha.actions.guest_config.guest_resource import GuestResource, list_guests_on
 from kvmha.actions.guest_data.pool_room import PoolRoom
-from kvmha.actions.pools import absent_nodes, measurement
+from kvmha.actions.pools import measurement
 from kvmha.actions.pools.live_pools import open_pools
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
@@ -121,7 +121,7 @@ def _may_have_copy(live: LiveCluster, guest: GuestResource) -> bool:
     seen = live.status.resource(guest.name)
     if seen is not None and seen.nodes == (live.here,) and not (seen.pending or seen.is_failed or seen.is_blocked):
         return False
-    return has_copy_on(guest, set(guest.listed_nodes) - {live.here} - absent_nodes.list_off(live.status))
+    return has_copy_on(guest, set(guest.listed_nodes) - {live.here} - live.status.off_nodes)
 
 
 def _list_short_parts(space: PoolSpace, growth: Mapping[str, int], elapsed_s: float) -> list[str]:

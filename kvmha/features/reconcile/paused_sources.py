@@ -11,7 +11,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from kvmha.actions.guest_config.guest_resource import GuestResource, list_guests_on
-from kvmha.actions.pools import absent_nodes
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.reconcile import triggers as on
 from kvmha.features.reconcile.blocked_guests import has_copy_on
@@ -29,7 +28,7 @@ def unblock_paused_sources(live: LiveCluster, say: Callable[[str], None]) -> boo
     online = [node.name for node in live.status.nodes if node.is_online]
 
     def unblock(guest: GuestResource) -> None:
-        others = set(guest.listed_nodes) - {live.here} - absent_nodes.list_off(live.status)
+        others = set(guest.listed_nodes) - {live.here} - live.status.off_nodes
         if guest.blocked_on and not has_copy_on(guest, others) and LiveCluster(live.host).is_quiet():
             say(f"{guest.name}: paused since its migration failed; clearing the failure, so the cluster restarts it")
             probes.refresh_after_migration(live.host, guest.name, online, runs_on=live.here, timeout=CLEANUP_TIMEOUT_S)

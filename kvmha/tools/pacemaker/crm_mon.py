@@ -126,6 +126,13 @@ class ClusterStatus(Record):
         return self.is_quorate and not any(node.is_unclean for node in self.nodes)
 
     @property
+    def off_nodes(self) -> set[str]:
+        """Those that were fenced, or have left in order. One that is only not seen may run guests."""
+        if not (self.has_majority and self.is_fencing_on):
+            return set()
+        return {node.name for node in self.nodes if not (node.is_online or node.is_pending or node.is_maintenance)}
+
+    @property
     def coordinator(self) -> str:
         """The name of the DC; empty while there is none."""
         return next((node.name for node in self.nodes if node.is_dc), "")
