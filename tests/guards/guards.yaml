@@ -2103,7 +2103,7 @@ backup-job-lasted:
 
 backup-keeps-protected:
   harm: the removal of old backups takes the newest ones, and those that are protected
-  file: policy/backups/stored_backups.py
+  file: policy/backups/retention.py
   text: 'backup.is_protected or backup.at >= since or backup in by_hand'
   instead: 'backup in by_hand'
   tests:
@@ -2752,7 +2752,7 @@ clock-jump-prunes-backups:
 
 clock-ahead-ends-a-month:
   harm: a clock that stays ahead drops the oldest monthly backup early
-  file: policy/backups/stored_backups.py
+  file: policy/backups/retention.py
   text: 'count + (period in extended)'
   instead: 'count'
   tests:
@@ -2776,7 +2776,7 @@ clock-jump-ages-lost-peer:
 
 clock-behind-ages-backup:
   harm: a new backup is removed as old, as its clock was behind
-  file: policy/backups/stored_backups.py
+  file: policy/backups/retention.py
   text: '(dated, _raise_early_dates(dated, now))'
   instead: '(dated,)'
   tests:
@@ -3452,7 +3452,7 @@ rename-by-uuid:
 
 keep-by-uuid:
   harm: a new guest displaces the backups of an earlier one of its name
-  file: policy/backups/stored_backups.py
+  file: policy/backups/retention.py
   text: 'if len(lines := split_by_guest(backups)) > 1:'
   instead: 'if len(lines := []) > 1:'
   tests:

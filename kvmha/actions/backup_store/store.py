@@ -25,7 +25,7 @@ from kvmha.actions.command_frame.progress import Progress, Say, say_nothing
 from kvmha.actions.guest_data.guest_view import DiskView, GuestView
 from kvmha.cluster.state.secret_files import keyed_digest
 from kvmha.host import Host, system_log
-from kvmha.policy.backups import byte_ranges, stored_backups
+from kvmha.policy.backups import byte_ranges, unusual_backups
 from kvmha.policy.backups.disk_pieces import PiecePlan, piece_path, piece_size, piece_sizes, plan_pieces
 from kvmha.policy.backups.renamed_backups import is_same_guest
 from kvmha.policy.backups.stored_backups import Backup
@@ -136,7 +136,7 @@ def store_view(
     confirm()
     before = catalog.newest(view.guest)
     earlier = [each for each in catalog.of_guest(view.guest) if is_same_guest(each.uuid, view.uuid)]
-    usual = stored_backups.find_usual(earlier, run.bytes_stored, sum(backup.data.values()))
+    usual = unusual_backups.find_usual(earlier, run.bytes_stored, sum(backup.data.values()))
     if usual is not None and before is not None:
         protect_backup(restic, before)
         amounts = f"stored {format_bytes(run.bytes_stored)}, usually {format_bytes(usual)}"

@@ -14,7 +14,7 @@ from kvmha.cluster.state import site_state, steady_clock
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, Host, system_log
-from kvmha.policy.backups import stored_backups
+from kvmha.policy.backups import retention
 from kvmha.policy.backups.backup_plan import BackupSettings
 from kvmha.policy.backups.backup_records import is_past
 from kvmha.policy.backups.renamed_backups import split_by_guest
@@ -38,9 +38,7 @@ def choose_old(host: Host, catalog: Catalog, settings: BackupSettings, guest: st
     extended = _list_cut_periods(host, settings.keep_of_guest(guest))
     broken: list[Backup] = []
     while True:
-        outdated = stored_backups.choose_outdated(
-            counted, settings, now=now, local_time=time.localtime, extended=extended
-        )
+        outdated = retention.choose_outdated(counted, settings, now=now, local_time=time.localtime, extended=extended)
         pairs = (pair for line in split_by_guest(counted) for pair in zip(line, line[1:]))
         heirs = [new for old, new in pairs if old in outdated and new not in outdated]
         lacking = [heir for heir in heirs if not catalog.has_all_pieces(heir)]

@@ -8,6 +8,9 @@ from kvmha.policy.values.formats import format_bytes
 from kvmha.policy.values.units import GIB, MIB
 from kvmha.record import Record
 
+POOL_PERCENT = 90
+"""Of the volume group. The rest is for the metadata, and for the pool to grow."""
+
 SMALLEST_CHUNK = 64 << 10
 LARGEST_GOOD_CHUNK = 256 << 10
 

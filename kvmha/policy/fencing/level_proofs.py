@@ -15,6 +15,7 @@ from kvmha.policy.fencing.fencing_levels import ISOLATES, RESETS, Level
 from kvmha.policy.fencing.fencing_proof import FencePath, FenceTrial
 from kvmha.policy.fencing.level_tests import LevelTest
 from kvmha.policy.fencing.power_agents import STRIP_AGENTS
+from kvmha.policy.values.units import DAY_S
 from kvmha.record import Record
 
 # How a level is proven: by kvmha fence prove --power-cycle, by that drill, or by the cluster's own fencing.
@@ -28,6 +29,9 @@ PROVEN: Final = "proven"
 FAILED: Final = "failed"
 UNFINISHED: Final = "unfinished"
 UNTESTED: Final = "untested"
+
+STALE_PROOF_S = 90 * DAY_S
+"""A fencing that worked longer ago than this proves little: firmware, cables and passwords have changed since."""
 
 
 class LevelProof(Record):

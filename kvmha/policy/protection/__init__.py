@@ -12,7 +12,7 @@ from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.guests import run_state
 from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.policy.protection.data_points import judge_backup, judge_disks, judge_firmware
-from kvmha.policy.protection.fencing_point import STALE_PROOF_S, judge_fencing
+from kvmha.policy.protection.fencing_point import judge_fencing
 from kvmha.policy.protection.guests import as_watched, judge_guests, list_cluster_guests
 from kvmha.policy.protection.node_points import NODE_REMEDIES, judge_management, judge_nodes, judge_quorum, judge_split
 from kvmha.policy.protection.records import (
@@ -42,7 +42,6 @@ __all__ = [
     "NOT_PROTECTED",
     "REDUCED",
     "ROOM",
-    "STALE_PROOF_S",
     "NODE_REMEDIES",
     "UNKNOWN",
     "WELL",

@@ -14,11 +14,7 @@ from kvmha.policy.protection.records import (
     ProtectionPoint,
 )
 from kvmha.policy.values.formats import format_age, format_list
-from kvmha.policy.values.units import DAY_S
 from kvmha.remedy import advise, join
-
-STALE_PROOF_S = 90 * DAY_S
-"""A fencing that worked longer ago than this proves little: firmware, cables and passwords have changed since."""
 
 
 def judge_fencing(snapshot: ClusterSnapshot, now: float | None, here: str = "") -> ProtectionPoint:
@@ -86,7 +82,7 @@ def _judge_levels(snapshot: ClusterSnapshot, levels: list[LevelProof], now: floa
     by_level = f" by level {oldest.level}" if has_levels else ""
     age = format_age(age_s)
     point = point.replace(said=f"{point.said}; {oldest.target} was last fenced{by_level} {age}")
-    if age_s < STALE_PROOF_S:
+    if age_s < level_proofs.STALE_PROOF_S:
         return point
     return point.replace(level=REDUCED, remedy=_advise_test(snapshot, levels, oldest, now, here))
 

@@ -104,12 +104,13 @@ def create_argv(name: str, free: int, share: float = 1.0) -> tuple[str, ...]:
     """
     (group, _, own_name) = name.partition("/")
     (chunk, metadata) = thin_layout.choose_sizes(int(free * share))
+    percent = max(int(thin_layout.POOL_PERCENT * share), 1)
     return (
         "lvcreate",
         "--type",
         "thin-pool",
         "--extents",
-        "90%FREE" if share == 1 else f"{max(int(90 * share), 1)}%VG",
+        f"{percent}%FREE" if share == 1 else f"{percent}%VG",
         "--chunksize",
         f"{chunk >> 10}k",
         "--poolmetadatasize",

@@ -9,7 +9,8 @@ import pytest
 
 from kvmha.policy.backups.backup_plan import BackupSettings
 from kvmha.policy.backups.disk_pieces import count_pieces, piece_size
-from kvmha.policy.backups.stored_backups import Backup, choose_outdated
+from kvmha.policy.backups.retention import choose_outdated
+from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.sites import site_pull
 from kvmha.policy.sites.pulled_backups import backup_error, parse_pieces, plan_change
 from kvmha.policy.sites.site import TAKEN, Pull, Replica, SiteState, format_slow_line

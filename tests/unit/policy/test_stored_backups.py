@@ -10,7 +10,9 @@ import pytest
 
 from kvmha.policy.backups.backup_plan import BackupSettings
 from kvmha.policy.backups.backup_records import BackupRecord
-from kvmha.policy.backups.stored_backups import Backup, choose_outdated, find_foreign, find_usual
+from kvmha.policy.backups.retention import choose_outdated
+from kvmha.policy.backups.stored_backups import Backup, find_foreign
+from kvmha.policy.backups.unusual_backups import find_usual
 from kvmha.policy.values.units import DAY_S
 
 SETTINGS = BackupSettings(
