@@ -157,13 +157,8 @@ export function converse(argv) {
  */
 export function watch(words, onValue, onEnd) {
     let stop = () => {}, timer = 0;
-    /** @param {string} line */
-    const take = line => {
-        const value = JSON.parse(line);
-        if (!value.refusal) onValue(value);
-    };
     const start = () => {
-        stop = follow(["kvmha", ...words, "--watch", "--json"], take, reason => {
+        stop = follow(["kvmha", ...words, "--watch", "--json"], line => onValue(JSON.parse(line)), reason => {
             timer = window.setTimeout(start, 15000);
             onEnd(reason);
         });

@@ -13,6 +13,9 @@ operation: ContextVar[Any] = ContextVar("operation", default=None)
 words: ContextVar[tuple[str, ...]] = ContextVar("words", default=())
 """The command line. It may have a password, so it is neither printed nor stored."""
 
+has_result: ContextVar[bool] = ContextVar("has_result", default=False)
+"""Its JSON is printed, so no refusal may follow on that output."""
+
 CALLER_TRACES = "KVMHA_CALLER_TRACES"
 """The variable that asks a kvmha for its trace."""
 

@@ -368,8 +368,9 @@ def _print_error(message: str, code: int) -> int:
 
 
 def _print_refusal(message: str) -> None:
-    """Under --json, tell the program that reads the output why there is no result."""
-    if "--json" in running_command.words.get():
+    """Under --json, tell the program that reads the output why there is no result. A stream has its own end."""
+    words = running_command.words.get()
+    if "--json" in words and "--watch" not in words and not running_command.has_result.get():
         import json
 
         refusal = {"message": message, "subject": subject_of(message), "remedies": plain(printed_remedies(message))}

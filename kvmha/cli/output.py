@@ -9,6 +9,7 @@ import textwrap
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
+from kvmha import running_command
 from kvmha.record import plain
 from kvmha.remedy import Advice, remedies_of
 
@@ -85,6 +86,7 @@ class ChangeReport:
     def finish(self, **result: object) -> None:
         """Print the result as JSON, with the key ``dry_run``; for people only that a dry run has changed nothing."""
         if self.is_json:
+            running_command.has_result.set(True)
             print(json.dumps(plain({**result, "dry_run": self.is_dry_run}), indent=2))
         elif self.is_dry_run:
             print("dry run: nothing was changed")

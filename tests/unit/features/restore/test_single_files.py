@@ -91,4 +91,6 @@ def test_a_dry_run_copies_nothing_and_refuses_what_the_copy_refuses(tmp_path, mo
     assert copy("/etc/motd", "out") == (0, {**result, "files": 1, "size": 2, "dry_run": False})
     assert stat.filemode((tmp_path / "out/motd").stat().st_mode) == "-rw-------"
     for words in (("/etc/motd", "out"), ("/dev/sda", "out"), ("/etc/motd", "out/motd")):
-        assert copy(*words, "--dry-run") == copy(*words) == (2, None)
+        code, printed = copy(*words)
+        assert (code, list(printed)) == (2, ["refusal"])
+        assert copy(*words, "--dry-run") == (code, printed)
