@@ -86,7 +86,7 @@ def point(text: str, name: str) -> tuple[str, str]:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_every_recorded_pair_is_told_as_text_and_as_json(ask, name):
-    code, text = ask(name)
+    code, text = ask(name, "--verbose")
     assert code == 1
     assert all(word in text for word in ("nodes", "quorum", "fencing", "disks", "actions", "web1"))
     assert max(len(line) for line in text.splitlines()) <= 80

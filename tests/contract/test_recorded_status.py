@@ -116,7 +116,7 @@ NAMES = sorted(path.name.partition(".")[0] for path in RECORDED.glob("*.cib.xml"
 
 @pytest.mark.parametrize("name", NAMES)
 def test_every_recorded_cluster_is_told_as_text_and_as_json(ask, name):
-    code, text = ask(name)
+    code, text = ask(name, "--verbose")
     assert code == 1
     assert all(word in text for word in ("nodes", "quorum", "fencing", "capacity", "actions", "web1"))
     assert max(len(line) for line in text.splitlines()) <= 80

@@ -73,7 +73,7 @@ def set_up_cluster(host: Host, wanted: WantedCluster, progress: Callable[[str], 
 def _set_up_with_pcs(host: Host, wanted: WantedCluster, progress: Callable[[str], None]) -> None:
     if not os.environ.get(PASSWORD):
         raise UserError(
-            f"{PASSWORD}: not set (expected the password that the user hacluster has on all nodes, for pcs)"
+            about(PASSWORD, "not set (expected the password that the user hacluster has on all nodes, for pcs)")
         )
     progress("authenticate the nodes to each other")
     _run_pcs(host, auth_argv(wanted), given=f"{os.environ[PASSWORD]}\n")

@@ -53,6 +53,9 @@ STUCK = "is stuck: its QEMU waits in the kernel"
 HANGS = "hangs: its QEMU does not answer libvirt"
 """In the monitor's reason. Neither has to end by itself, and neither lets the guest shut down."""
 
+ENDED = "has ended:"
+"""In the monitor's reason, of a guest whose process has gone without the cluster."""
+
 RESUMED_FILE = "VirtualDomain-resumed"
 """The state file with the process that on_ioerror=resume has resumed."""
 

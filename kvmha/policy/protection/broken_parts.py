@@ -11,7 +11,7 @@ from kvmha.policy.cluster import holds, stopped_resources
 from kvmha.policy.cluster.cluster_snapshot import ADDRESS, GUEST, ClusterSnapshot, FailedOperation
 from kvmha.policy.cluster.cluster_snapshot import REDUCED as DEGRADED
 from kvmha.policy.drbd.redundancy import Redundancy
-from kvmha.policy.guests.guest_state import HANGS, STUCK
+from kvmha.policy.guests.guest_state import ENDED, HANGS, STUCK
 from kvmha.policy.networks import cut_networks
 from kvmha.policy.protection.data_points import find_failed_disks
 from kvmha.policy.protection.records import REDUCED, ROOM, WELL, ProtectionPoint, ProtectionStatus
@@ -76,7 +76,7 @@ class BrokenParts:
         resource = self._snapshot.resource(failure.resource)
         if resource is None or resource.kind != GUEST or resource.is_blocked or failure.operation != "monitor":
             return False
-        return HANGS in failure.reason or STUCK in failure.reason or " has ended" in failure.reason
+        return HANGS in failure.reason or STUCK in failure.reason or ENDED in failure.reason
 
     def explains(self, point: ProtectionPoint) -> bool:
         """Tell whether a point is a symptom."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from kvmha.ocf.agent import Agent
-from kvmha.resources.drbd import cluster_nodes
+from kvmha.resources.drbd import cluster_nodes, replica_state
 from kvmha.resources.drbd.params import PARAMS
 
 TYPE_CHECKING = False
@@ -29,7 +29,7 @@ class HandlerCall(Agent):
 
 def own_cluster_name(call: Agent) -> str:
     """Return the cluster's name for this node."""
-    return cluster_name(call, call.host.name())
+    return cluster_name(call, replica_state.own_node_name(call))
 
 
 def cluster_name(call: Agent, name: str) -> str:

@@ -293,8 +293,7 @@ def gather_words(agent: Agent, resource: str, values: dict[str, str]) -> dict[st
         drbd_configuration = configuration.read(
             agent.host, resource, agent.param("drbdconf"), timeout=min(configuration.LIMIT, agent.time_left() / 2 + 0.1)
         )
-        # DRBD names a node as ``uname -n`` does.
-        peers = drbd_configuration.peers_of(agent.host.name())
+        peers = drbd_configuration.peers_of(own_node_name(agent))
         values.update(peer_words(peers))
     except CommandError:
         # Start reports a configuration that cannot be read; until then the peer stays without a name.
@@ -327,3 +326,8 @@ def make_notice(state: ReplicaState) -> str:
 def has_new_notice(state: ReplicaState) -> bool:
     """Tell whether the notice for the other nodes has changed."""
     return state.words.get("told", "") != make_notice(state)
+
+
+def own_node_name(agent: Agent) -> str:
+    """Return this node's name in DRBD, which is that of ``uname -n``."""
+    return agent.host.name()

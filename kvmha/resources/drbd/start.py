@@ -79,7 +79,7 @@ def _record_start(agent: Agent, resource: str, drbd_configuration: Configuration
     if is_new_life or "life" not in stored_values:
         # The notice from before the last stop holds until it is replaced.
         stored_values = {"life": replica_state.make_life(agent), "told": stored_values.get("told", "")}
-    peers = drbd_configuration.peers_of(agent.host.name())
+    peers = drbd_configuration.peers_of(replica_state.own_node_name(agent))
     unknown = validation.unknown_nodes(agent, resource, drbd_configuration)
     facts = {"instance": agent.env.instance, **replica_state.peer_words(peers), "unknown": " ".join(unknown)}
     try:
@@ -131,7 +131,7 @@ def _run_drbdadm(agent: Agent, resource: str, argv: tuple[str, ...]) -> None:
 
 def _wait_for_devices(agent: Agent, resource: str, drbd_configuration: Configuration) -> None:
     """Wait until udev has made the devices under their configured names."""
-    own_host = drbd_configuration.host(agent.host.name())
+    own_host = drbd_configuration.host(replica_state.own_node_name(agent))
     if own_host:
         for path in own_host.devices:
             while not agent.host.exists(path):

@@ -7,7 +7,7 @@ from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 from kvmha.policy.drbd.peer_data import find_node_view
 from kvmha.policy.drbd.promotion import parse_scores
-from kvmha.resources.drbd import cluster_nodes
+from kvmha.resources.drbd import cluster_nodes, replica_state
 from kvmha.tools import drbd
 from kvmha.tools.drbd import configuration
 
@@ -71,7 +71,7 @@ def check_node(agent: Agent, resource: str) -> Configuration:
         raise
     except configuration.ConfigurationError as error:
         raise OcfError(codes.ERR_INSTALLED, f"configuration of {resource}: {error}") from None
-    own_node = agent.host.name()
+    own_node = replica_state.own_node_name(agent)
     if drbd_configuration.host(own_node) is None:
         names = ", ".join(host.name for host in drbd_configuration.hosts)
         raise OcfError(
@@ -86,7 +86,7 @@ def unknown_nodes(agent: Agent, resource: str, drbd_configuration: Configuration
     nodes = cluster_nodes.gather_nodes(agent, resource)
     if nodes is None:
         return []
-    own_node = agent.host.name()
+    own_node = replica_state.own_node_name(agent)
     unknown = [name for name in drbd_configuration.peers_of(own_node) if find_node_view(name, nodes) is None]
     if unknown:
         known_names = ", ".join(node.name for node in nodes)

@@ -12,7 +12,7 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError
 from kvmha.ocf import codes, state_file
 from kvmha.ocf.agent import OcfError
-from kvmha.policy.guests.guest_state import CLEAN_SHUTDOWN, STOP_ORDER_FILE
+from kvmha.policy.guests.guest_state import CLEAN_SHUTDOWN, ENDED, STOP_ORDER_FILE
 from kvmha.tools.libvirt import domain_log
 
 TYPE_CHECKING = False
@@ -24,10 +24,10 @@ STOP_WITHIN_S = 60.0
 """Seconds in which the cluster's stop is expected. Until then the monitor reports no failure."""
 
 ENDINGS = {
-    "crashed": "has ended: its kernel or its QEMU has crashed, or QEMU was killed",
-    "destroyed": "has ended: its power was cut through libvirt (virsh destroy)",
+    "crashed": f"{ENDED} its kernel or its QEMU has crashed, or QEMU was killed",
+    "destroyed": f"{ENDED} its power was cut through libvirt (virsh destroy)",
     "migrated": "has left: it was migrated without the cluster",
-    "saved": "has ended: its memory was saved without the cluster",
+    "saved": f"{ENDED} its memory was saved without the cluster",
 }
 """By the reason in libvirt's log."""
 
@@ -52,7 +52,7 @@ def monitor_ended(agent: VirtualDomain, guest: GuestIdentity) -> int:
     if ending != "shutdown":
         return _report(agent, f"{label} {ENDINGS[ending]}" if ending in ENDINGS else "")
     if sender is not None and not _is_libvirt(agent, *sender):
-        return _report(agent, f"{label} has ended: its QEMU got a signal from process {sender[0]} ({sender[1]})")
+        return _report(agent, f"{label} {ENDED} its QEMU got a signal from process {sender[0]} ({sender[1]})")
     if agent.param("on_shutdown") != "stop":
         return _report(agent, f"{label} {_describe_shutdown(agent)}")
     ordered_at = state_file.read(host, STOP_ORDER_FILE, agent.env.instance).get("at")

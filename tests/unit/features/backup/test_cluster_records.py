@@ -210,7 +210,7 @@ def tasks(monkeypatch):
             raise CommandError(("restic",), "no route to host")
         seen.done.append(task)
 
-    def open_repository(_host, settings, *, is_offsite):
+    def open_repository(_host, settings, *, is_offsite=False):
         return SimpleNamespace(
             can_lose_writes=False, snapshots=lambda **_filters: (),
             verify=lambda part, parts, watch: note(f"verify {is_offsite:d}: {part}/{parts}"),
