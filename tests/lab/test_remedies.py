@@ -18,7 +18,7 @@ pytestmark = pytest.mark.covers("kvmha/actions/status/", "kvmha/cli/", "kvmha/cl
 def points(cluster, node="n1"):
     """Return the points of the status by name; none while the cluster does not answer."""
     done = cluster.run(node, "kvmha", "status", "--json", ok=None, timeout=120)
-    return {point["name"]: point for point in json.loads(done.out)["points"]} if done.out else {}
+    return {point["name"]: point for point in json.loads(done.out).get("points", ())} if done.out else {}
 
 
 def wait_for_point(cluster, name, words):

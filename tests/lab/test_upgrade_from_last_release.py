@@ -71,7 +71,7 @@ def assert_upgraded(pair, boots):
 def read_update(pair, node):
     """Return the record of the update once it has ended."""
     done = pair.run(node, "kvmha", "update", "status", "--json", ok=None, timeout=120)
-    record = json.loads(done.out) if done.out else None
+    record = json.loads(done.out) if done.out and done.rc != 2 else None
     return record if record and record["state"] != "running" else None
 
 

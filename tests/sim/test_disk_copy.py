@@ -60,7 +60,7 @@ def test_the_plan_touches_nothing_and_names_the_disk_or_what_forbids_its_copy():
     assert (invariants.describe_state(world), list_files(world)) == (before, [[NAME], []])
     world.nodes["n3"].files.put(LOCAL_DISK, "somebody's")
     done = world.kvmha("n1", f"{COPY} --dry-run --json", rc=2)
-    assert (done.out, len(done.err.splitlines())) == ("", 1)
+    assert (list(json.loads(done.out)), len(done.err.splitlines())) == (["refusal"], 1)
     assert f"n3: already has a file {LOCAL_DISK}" in done.err
 
 

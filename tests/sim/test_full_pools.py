@@ -74,7 +74,7 @@ def test_a_guest_is_paused_before_its_pool_is_full_and_goes_on_when_there_is_roo
         node.part(Lvm).pools["vg0/pool"].size *= 2
     assert "web1: resumed" in watch(world)
     assert (find_qemu(world), qemu.is_executing) == (qemu, True)
-    assert "% used on" not in world.kvmha("n1", "status").out
+    assert "% used on" not in world.kvmha("n1", "status --verbose").out
 
 
 def test_one_full_pool_gives_way_to_the_host_with_room_and_catches_up_later():

@@ -119,4 +119,4 @@ def test_a_main_loop_that_goes_on_needs_nobody():
     hangs.end_all(world)
     pass_time(world, 30)
     assert guest.process.is_alive
-    assert "QEMU" not in world.kvmha("n2", "status", rc=0).out
+    assert "QEMU" not in world.kvmha("n2", "status --verbose", rc=0).out

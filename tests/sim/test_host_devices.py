@@ -75,4 +75,4 @@ def test_an_optional_device_is_no_need():
     world.kvmha("n1", "guest add /root/home.xml", rc=0)
     world.settle()
     assert "home" in invariants.find_places(world)
-    assert "USB device 10c4" not in world.kvmha("n1", "status").out
+    assert "USB device 10c4" not in world.kvmha("n1", "status --verbose").out

@@ -183,7 +183,7 @@ def test_setup_adds_both_below_running_guests_and_only_once():
     set_up_below_guests(world)
     assert mains.has_watchdogs(world)
     assert "maintenance" not in set_up_below_guests(world)
-    assert "report" not in world.kvmha("n1", "status", rc=1).out
+    assert "report" not in world.kvmha("n1", "status --verbose", rc=1).out
     points = json.loads(world.kvmha("n1", "status --json").out)["points"]
     (amiss,) = [point["said"] for point in points if point["level"] != "well"]
     assert "level 2 of n1, n2" in amiss.partition("not proven: ")[2]

@@ -264,7 +264,7 @@ def test_a_disk_that_waits_for_the_next_start_is_no_fault_after_migrations():
     for node in ("n3", "n1"):
         world.kvmha("n1", f"migrate db1 {node}", rc=0)
         world.settle()
-        assert "degraded" not in world.kvmha("n1", "status").out
+        assert "degraded" not in world.kvmha("n1", "status --verbose").out
 
 
 @pytest.mark.parametrize(
