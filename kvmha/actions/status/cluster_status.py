@@ -146,7 +146,7 @@ def gather_status(
     status = _with_check(host, libvirt_point.with_answers(status, snapshot, of_libvirt), snapshot, source, live.reports)
     status = status.with_more(*server_room_losses.make_points(snapshot), *live.power)
     status = status.with_more(*lost_definitions.make_points(source.document.text))
-    status = _with_comparisons(_with_site(host, status, source), source.document.records, host.wall_clock())
+    status = _with_comparisons(_with_site(host, status, source), snapshot, source.document.records)
     if source.status is not None:
         status = _with_pools(host, guest_waits.with_current_waits(host, status, after, of_libvirt), snapshot, source)
         status = split_status.with_timer(host, status, snapshot, live.reports)
@@ -255,14 +255,16 @@ def _with_site(host: Host, status: ProtectionStatus, source: Source) -> Protecti
     return with_site(status, source.site, source.document, now=host.wall_clock(), watch=watch)
 
 
-def _with_comparisons(status: ProtectionStatus, live: Cib, now: float) -> ProtectionStatus:
+def _with_comparisons(status: ProtectionStatus, snapshot: ClusterSnapshot, live: Cib) -> ProtectionStatus:
     if not any("drbd_resource" in each.params for each in live.primitives()):
         return status
     from kvmha.actions.status import comparison_status
 
     # The point "pools" tells of a disk's record that cannot be read.
     with contextlib.suppress(UserError):
-        return status.with_more(*comparison_status.make_points(live, now))
+        points = comparison_status.make_points(live, snapshot.at or 0.0)
+        is_whole = all(node.is_usable for node in snapshot.members)
+        return status.with_more(*(points if is_whole else map(comparison_status.postpone, points)))
     return status
 
 

@@ -11,10 +11,12 @@ from kvmha.policy.drbd import replica_comparison
 from kvmha.policy.drbd.replica_comparison import ReplicaComparison
 from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
 from kvmha.policy.values.formats import format_count, format_duration, format_kib
-from kvmha.remedy import advise
+from kvmha.remedy import Advice, advise, remedies_of, with_condition
 from kvmha.tools.pacemaker.cib import Cib, comparisons, pool_disks
 
 POINT = "compared"
+
+WHEN_CONNECTED = "when all replicas are connected:"
 
 
 def make_points(live: Cib, now: float) -> list[ProtectionPoint]:
@@ -31,6 +33,13 @@ def make_points(live: Cib, now: float) -> list[ProtectionPoint]:
         if each.differs_kib
     )
     return [ProtectionPoint(name=POINT, level=WELL, said="; ".join((summary, *notes)), summary=summary)]
+
+
+def postpone(point: ProtectionPoint) -> ProtectionPoint:
+    """Say that the commands of a point have to wait: without its peer, no replica is compared or mended."""
+    if postponed := remedies_of(with_condition(WHEN_CONNECTED, point.said)):
+        return point.replace(said=Advice(f"{point.said}; first all replicas have to be connected", postponed))
+    return point.replace(remedy=with_condition(WHEN_CONNECTED, point.remedy)) if point.remedy else point
 
 
 def _list_problems(live: Cib, last: dict[str, ReplicaComparison], now: float) -> Iterator[ProtectionPoint]:
