@@ -132,7 +132,7 @@ shown:
   kvmha/actions/replication/promote.py: 2
   kvmha/actions/replication/stopped_replica.py: 1
   kvmha/actions/replication/storage_report.py: 1
-  kvmha/actions/status/cluster_status.py: 5
+  kvmha/actions/status/cluster_status.py: 4
   kvmha/actions/status/command_status.py: 1
   kvmha/actions/status/guest_waits.py: 1
   kvmha/actions/status/pool_status.py: 1
