@@ -41,6 +41,8 @@ class Alert(Record):
     """A longer text, which only mails have."""
     page: str = ""
     """The same as HTML, attached to mails."""
+    title: str = ""
+    """The subject of its mails, if its kind and subject are not to be that."""
 
 
 def tell(host: Host, kind: str, subject: str, sentence: str) -> None:
@@ -91,6 +93,24 @@ def send(
     return tuple(delivered)
 
 
+def send_message(
+    host: Host, subject: str, text: str, *, html: str = "", kind: str = "report", seconds: float = 60.0
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Send what is no alarm by mail and webhook; return whom it reached, and why others failed. Never raises.
+
+    No limit holds it back, and neither the journal nor a program gets it. Without a recipient both are empty.
+    """
+    from kvmha.alert import channels
+    from kvmha.tools import alert_conf
+
+    title = make_readable(subject)
+    text, html = ("".join(map(_make_letter_readable, each)) for each in (text, html))
+    message = Alert(kind=kind, subject=title, title=title, sentence=text, page=html)
+    configured = alert_conf.read_channels(host)
+    delivered, failed = channels.deliver(host, message, configured, 0, seconds=seconds)
+    return delivered, (*configured.mistakes, *failed)
+
+
 def _make_alert_readable(alert: Alert) -> Alert:
     facts = {make_readable(name): make_readable(value) for name, value in alert.facts.items()}
     return alert.replace(
@@ -99,6 +119,7 @@ def _make_alert_readable(alert: Alert) -> Alert:
         sentence=Advice(make_readable(alert.sentence), printed_remedies(alert.sentence)),
         facts=facts,
         report=make_readable(alert.report),
+        title=make_readable(alert.title),
     )
 
 

@@ -40,6 +40,8 @@ OTHERS = "others"
 
 CHANNEL_TIMEOUT_S = 15.0
 
+LOCK_TIMEOUT_S = 2.0
+
 URGENT_KINDS = (
     "boot-loop",
     "double-run",
@@ -161,11 +163,10 @@ def update_state(
     """
     for file in files or STATE_FILES:
         try:
-            lock = host.lock(f"{file.path}.lock", timeout=2.0)
-        except OSError:
+            lock, state = _lock_and_read(host, file)
+        except (OSError, CommandError):
             continue
         try:
-            state: dict[str, Any] = file.read(host, dict) or {}
             recipients = state.get("to", {})
             decision = edit(recipients.get(recipient, {}) if recipient else state)
             new_state = (
@@ -182,6 +183,23 @@ def update_state(
         finally:
             host.unlock(lock)
     return None
+
+
+def _lock_and_read(host: Host, file: File) -> tuple[int | None, dict[str, Any]]:
+    """Return a file's lock and its state. Raises OSError, and CommandError if its disk does not answer."""
+    locks: list[int | None] = []
+
+    def read() -> dict[str, Any]:
+        locks.append(host.lock(f"{file.path}.lock", timeout=LOCK_TIMEOUT_S))
+        return file.read(host, dict) or {}
+
+    try:
+        state = host.call_with_timeout(read, what=file.path, timeout=LOCK_TIMEOUT_S + 1.0)
+    except (OSError, CommandError):
+        for lock in locks:
+            host.unlock(lock)
+        raise
+    return locks[0], state
 
 
 # ------------------------------------------------------------------- sending
@@ -250,7 +268,8 @@ def render_mail(host: Host, alert: Alert, address: str, held_back: int) -> str:
 
     mail = EmailMessage()
     mail["To"] = ascii_address(address)
-    mail["Subject"] = " ".join(f"[kvmha] {_own_name(host)}: {alert.kind} {alert.subject}".split())
+    title = alert.title or f"{_own_name(host)}: {alert.kind} {alert.subject}"
+    mail["Subject"] = " ".join(f"[kvmha] {title}".split())
     mail["Date"] = formatdate(host.wall_clock())
     # Prevents automatic replies (RFC 3834).
     mail["Auto-Submitted"] = "auto-generated"
@@ -259,7 +278,8 @@ def render_mail(host: Host, alert: Alert, address: str, held_back: int) -> str:
     lines += ["", alert.report] if alert.report else []
     mail.set_content("\n".join(lines) + "\n")
     if alert.page:
-        mail.add_attachment(alert.page, subtype="html", filename=f"{alert.kind}-{alert.subject}.html")
+        name = alert.kind if alert.title else f"{alert.kind}-{alert.subject}"
+        mail.add_attachment(alert.page, subtype="html", filename=f"{name}.html")
     return mail.as_string()
 
 

@@ -17,6 +17,7 @@ from kvmha.host import CommandMissing, Host, system_log
 from kvmha.store.files import ALERT_CONF, SENT_ALERTS
 from kvmha.tools import alert_conf
 from kvmha.tools.alert_conf import Channels
+from tests.fakes import HANGS
 from tests.unit.alert.test_alert import Listener
 
 FENCED = Alert(kind="fenced", subject="n2", sentence="fencing of n2: größer", facts={"rc": "0"})
@@ -109,6 +110,30 @@ def test_a_mail_has_a_report_as_text_and_as_a_page(host):
     assert text.get_payload(decode=True).decode().endswith("Who was away\nweb1\n")
     assert (page.get_content_type(), page.get_filename()) == ("text/html", "fenced-n2.html")
     assert page.get_payload(decode=True).decode() == "<html>größer</html>\n"
+
+
+def test_a_message_is_neither_held_back_nor_cut_nor_logged(host):
+    configured(host, "mail root", "most 1")
+    for _ in range(2):
+        sent = alert.send_message(host, "demo: all well\nBcc: x", "line\n" * 5000, html="<p>well</p>")
+        assert sent == (("mail root",), ())
+    mail = message_from_string(host.given[-1])
+    text, page = mail.get_payload()
+    assert (mail["Subject"], page.get_filename()) == ("[kvmha] demo: all well Bcc: x", "report.html")
+    assert len(host.given) == 2
+        "[kvmha] demo: all well Bcc: x",
+        "report.html",
+        2,
+    )
+    assert text.get_payload(decode=True).count(b"line") == 5000
+
+
+def test_an_alert_goes_out_while_the_disk_with_its_state_hangs(host):
+    configured(host, "mail root")
+    host.files.update({file.path: HANGS for file in channels.STATE_FILES})
+    began = host.clock
+    assert alert.send(host, FENCED, seconds=25) == ("mail root",)
+    assert host.clock - began < 10
 
 
 def test_the_same_is_told_once_and_later_with_how_often_it_was(host):
