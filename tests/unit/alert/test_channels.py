@@ -121,10 +121,6 @@ def test_a_message_is_neither_held_back_nor_cut_nor_logged(host):
     text, page = mail.get_payload()
     assert (mail["Subject"], page.get_filename()) == ("[kvmha] demo: all well Bcc: x", "report.html")
     assert len(host.given) == 2
-        "[kvmha] demo: all well Bcc: x",
-        "report.html",
-        2,
-    )
     assert text.get_payload(decode=True).count(b"line") == 5000
 
 
