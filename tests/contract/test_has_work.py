@@ -19,8 +19,9 @@ from kvmha.features.reconcile import has_work, run, triggers
 from kvmha.features.reconcile.observer import Observer
 from kvmha.host import Host
 from kvmha.policy.disks import pool_state, thin_room
-from kvmha.policy.disks.pool_state import PoolProblem, PoolSample
+from kvmha.policy.disks.pool_state import PoolSample
 from kvmha.policy.guests.guest import NO_ROOM_MARK, SHUTDOWN_MARK
+from kvmha.problem import Problem
 from kvmha.store import attributes, blocks
 from kvmha.store.files import PACEMAKER_SENT_ALERTS, POOL_SAMPLES, POWER_ON_NOTES, STANDBY_NOTES, THIN_METADATA
 from kvmha.tools.pacemaker import cib, first_cib, node_clocks
@@ -248,7 +249,7 @@ def test_a_thin_snapshot_by_hand_is_watched_also_without_a_cluster(node):
     ],
 )
 def test_the_pools_are_measured_when_the_command_would(node, ages, has_problem):
-    problems = (PoolProblem(level="bad", said="full"),) * has_problem
+    problems = (Problem(level="bad", said="full"),) * has_problem
     now = int(time.time())
     node.host.wall_clock = lambda: now
     host = FakeHost()

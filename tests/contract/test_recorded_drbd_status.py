@@ -16,7 +16,7 @@ from kvmha.cli.main import main
 from kvmha.cluster.description import primary_role
 from kvmha.policy.cluster.scheduler_plan import PlannedChange
 from kvmha.policy.fencing import survivor
-from kvmha.policy.protection import BAD, REDUCED, WELL
+from kvmha.problem import BAD, REDUCED, WELL
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.pacemaker import crm_mon, crm_simulate
 from kvmha.tools.systemd import systemctl

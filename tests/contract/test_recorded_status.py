@@ -25,7 +25,7 @@ from kvmha.cli.main import main
 from kvmha.cluster.description import stored_description
 from kvmha.cluster.whatif import simulation
 from kvmha.policy.backups.backup_records import BackupRecord, format_record
-from kvmha.policy.protection import BAD, REDUCED, WELL
+from kvmha.problem import BAD, REDUCED, WELL
 from kvmha.store import blocks
 from kvmha.tools.pacemaker import cib, crm_simulate
 from kvmha.tools.pacemaker.cib import own_properties

@@ -9,7 +9,7 @@ import pytest
 from kvmha.errors import UserError
 from kvmha.nodes import lock
 from kvmha.policy.cluster.stopped_resources import AFTER_DELAY
-from kvmha.policy.protection import REDUCED, ProtectionPoint
+from kvmha.problem import REDUCED, Problem
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib.editor import find_element, set_value
 from tests.sim import clusters, faults, invariants, pace, pair, remedies, stories
@@ -32,7 +32,7 @@ def also_in_the_quick_run():
 
 
 def let_status_advise(monkeypatch, remedy):
-    point = ProtectionPoint(name="alerts", level=REDUCED, said="amiss", remedy=remedy)
+    point = Problem(code="alerts", level=REDUCED, said="amiss", remedy=remedy)
     monkeypatch.setattr("kvmha.actions.status.cluster_status._local_alerts", lambda _host: (point,))
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from kvmha.cli.monitoring.remedy_commands import list_commands
 from kvmha.policy.disks import disk_places
-from kvmha.policy.protection import ProtectionPoint
+from kvmha.problem import Problem
 from kvmha.store.decoding import from_plain
 from kvmha.tools.qemu import qemu_img
 from tests.sim import clusters, invariants
@@ -305,6 +305,6 @@ def test_the_remedy_for_a_file_that_n2_lacks_is_a_button_only_on_n2():
     world.kvmha("n2", "cluster watch", rc=0)
     world.settle()
     for node, expected in (("n1", []), ("n2", [["cluster", "facts", "--publish"]])):
-        points = [from_plain(ProtectionPoint, point) for point in status(world, node)["points"]]
+        points = [from_plain(Problem, point) for point in status(world, node)["points"]]
         (remedy,) = (point.remedy for point in points if "--publish" in point.remedy)
         assert [command["words"] for command in list_commands(remedy, node)] == expected

@@ -39,7 +39,7 @@ STORE_CORE += ("kvmha.store.attributes", "kvmha.store.blocks")
 FLOORS = (
     {"record", "module_finder", "running_command"},
     {"remedy"},
-    {"errors"},
+    {"errors", "problem"},
     {"host"},
     {"store.core"},
     {"policy"},
@@ -67,7 +67,7 @@ FLOORS = (
     {"__main__"},
 )
 MAY_IMPORT = {name: set().union(*FLOORS[:number]) for number, floor in enumerate(FLOORS) for name in floor}
-MAY_IMPORT["policy"] = {"record", "remedy", "store.core"}
+MAY_IMPORT["policy"] = {"record", "remedy", "problem", "store.core"}
 MAY_IMPORT["ocf"] -= {"tools"}
 MAY_IMPORT["resources"] -= {name for name in MAY_IMPORT if name.startswith("cluster.")}
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from kvmha.cluster.facts.records import DRBD_AGENTS, GUEST_AGENTS
 from kvmha.host import Host, dates
-from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.values.formats import format_count
+from kvmha.problem import REDUCED, Problem
 from kvmha.remedy import advise
 from kvmha.store.attributes import LOST_CONFIGURATION
 from kvmha.store.blocks import DESCRIPTION
@@ -95,7 +95,7 @@ def make_attribute(host: Host) -> str:
     return f"{path} {summarize(host.read(path).splitlines())}" if path else ""
 
 
-def make_points(status: ClusterStatus) -> list[ProtectionPoint]:
+def make_points(status: ClusterStatus) -> list[Problem]:
     """Return the lines of the status."""
     points = []
     for node in status.nodes:
@@ -104,5 +104,5 @@ def make_points(status: ClusterStatus) -> list[ProtectionPoint]:
             text = f"the configuration of {node.name} was replaced when it joined; missing now: {summary}"
             condition = f"take what you need from {path.rpartition('/')[0]}; then"
             remedy = advise(("rm", path), node=node.name, condition=condition)
-            points.append(ProtectionPoint(name="lost changes", level=REDUCED, said=text, remedy=remedy))
+            points.append(Problem(code="lost changes", level=REDUCED, said=text, remedy=remedy))
     return points

@@ -21,15 +21,15 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.policy.disks import pool_growth, pool_state, repair_plan
 from kvmha.policy.disks.pool_growth import Point
-from kvmha.policy.disks.pool_state import PoolFill, PoolProblem, PoolSample, name_first
+from kvmha.policy.disks.pool_state import PoolFill, PoolSample, name_first
 from kvmha.policy.disks.pools import READY, PoolUse
-from kvmha.policy.protection import BAD, REDUCED, UNKNOWN
+from kvmha.problem import BAD, REDUCED, UNKNOWN, Problem
 from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.store.files import POOL_SAMPLES
 from kvmha.tools.ceph import health
 from kvmha.tools.pacemaker import pacemaker_errors
 
-Finding = Union[PoolUse, PoolProblem]
+Finding = Union[PoolUse, Problem]
 
 TIMEOUT_S = 20.0
 """For all pools together."""
@@ -68,7 +68,7 @@ def _take_samples(pools: ClusterPools) -> tuple[PoolSample, ...]:
         last = stored_samples.find_sample(stored, storage.pool)
         key = f"{last.kind} {last.place} {node}".strip()
         history[key] = before.get(key, ())
-        problems = [each for each in found if isinstance(each, PoolProblem)]
+        problems = [each for each in found if isinstance(each, Problem)]
         fills = []
         for use in (each for each in found if isinstance(each, PoolUse)):
             history[key] = pool_growth.add_point(history[key], use, now=now)
@@ -76,7 +76,7 @@ def _take_samples(pools: ClusterPools) -> tuple[PoolSample, ...]:
         if error is not None:
             remedy = REMEDIES[last.kind].format(node=node, place=last.place)
             message = with_subject(node, error) if node else about(last.place, error)
-            problems.append(PoolProblem(level=UNKNOWN, said=message, remedy=remedy))
+            problems.append(Problem(level=UNKNOWN, said=message, remedy=remedy))
             fills = fills or [fill for fill in last.fills if fill.use.node == node]
         sample = samples.get(last.name, last.replace(at=now, fills=(), problems=()))
         samples[last.name] = sample.replace(fills=(*sample.fills, *fills), problems=(*sample.problems, *problems))
@@ -120,7 +120,7 @@ def _measure(pools: ClusterPools, storage: PoolStorage, node: str) -> Iterator[F
 def _measure_node(pools: ClusterPools, storage: PoolStorage, name: str) -> Iterator[Finding]:
     node = storage.status.node(name)
     if node is None or not node.is_online:
-        yield PoolProblem(level=REDUCED, said=f"{name} is offline", remedy=f"bring {name} back")
+        yield Problem(level=REDUCED, said=f"{name} is offline", remedy=f"bring {name} back")
         return
     # It asks the nodes that its status has, and fails as a whole.
     alone = storage.status.replace(nodes=(node,))
@@ -128,7 +128,7 @@ def _measure_node(pools: ClusterPools, storage: PoolStorage, name: str) -> Itera
     lacking = part.query_missing().get(name)
     if lacking:
         message = f"{name} has no replica of {name_first(lacking)}"
-        yield PoolProblem(level=REDUCED, said=message, remedy=advise(f"kvmha pool repair {name}"))
+        yield Problem(level=REDUCED, said=message, remedy=advise(f"kvmha pool repair {name}"))
     for use in part.query_use():
         # Even an empty thin pool has metadata.
         if not use.metadata_percent:
@@ -142,14 +142,14 @@ def _measure_node(pools: ClusterPools, storage: PoolStorage, name: str) -> Itera
             yield from pool_state.find_lack_for_new_host(use, needed, part.thin_pool)
 
 
-def _find_ceph_problems(storage: PoolStorage) -> Iterator[PoolProblem]:
+def _find_ceph_problems(storage: PoolStorage) -> Iterator[Problem]:
     word, findings = health.query_health(storage.host, storage.pool.user or "admin")
     if word != health.OK:
         message = f"Ceph has {word}: {name_first(findings)}"
-        yield PoolProblem(level=REDUCED if word == health.WARNING else BAD, said=message, remedy="ceph health detail")
+        yield Problem(level=REDUCED if word == health.WARNING else BAD, said=message, remedy="ceph health detail")
 
 
-def _find_missing_files(pools: ClusterPools, storage: PoolStorage) -> Iterator[PoolProblem]:
+def _find_missing_files(pools: ClusterPools, storage: PoolStorage) -> Iterator[Problem]:
     """Raise CommandError for a folder without any of its disks: below a missing mount, df tells of another disk."""
     disks = [disk for disk in pools.disks.values() if (disk.pool, disk.state) == (storage.pool.name, READY)]
     missing = [disk.name for disk in disks if _is_missing(pools.host, disk.source)]
@@ -161,7 +161,7 @@ def _find_missing_files(pools: ClusterPools, storage: PoolStorage) -> Iterator[P
             + "; "
             + advise("kvmha pool prune", condition="if none does, run")
         )
-        yield PoolProblem(level=REDUCED, said=f"no file of {name_first(missing)}", remedy=remedy)
+        yield Problem(level=REDUCED, said=f"no file of {name_first(missing)}", remedy=remedy)
 
 
 def _is_missing(host: Host, path: str) -> bool:

@@ -10,9 +10,9 @@ from collections.abc import Collection, Iterator
 
 from kvmha.cluster.description.resource_ids import drbd_clone_id
 from kvmha.policy.cluster.holds import MISSING, POOL_FULL, REPLICA_BANS, TOO_SMALL
-from kvmha.policy.disks.pool_state import MORE_ROOM, PoolProblem, PoolSample, name_first
+from kvmha.policy.disks.pool_state import MORE_ROOM, PoolSample, name_first
 from kvmha.policy.disks.pools import PoolDisk
-from kvmha.policy.protection import REDUCED
+from kvmha.problem import REDUCED, Problem
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Cib, Element, holds
 
@@ -59,7 +59,7 @@ def with_problems(sample: PoolSample, live: Cib, disks: Collection[PoolDisk]) ->
     for node, words, disk in list_due(live, [disk for disk in disks if disk.pool == sample.name]):
         names.setdefault((node, words), []).append(disk.name)
     problems = (
-        PoolProblem(
+        Problem(
             level=REDUCED,
             said=f"{node} {words} {name_first(each)}",
             remedy=MORE_ROOM["drbd"].format(place=sample.place) if words == WORDS[POOL_FULL] else _advise_repair(node),

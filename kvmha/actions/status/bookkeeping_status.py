@@ -7,7 +7,8 @@ from collections.abc import Collection
 from kvmha.cluster.state import unwritable_files
 from kvmha.host import Host
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.protection import REDUCED, WELL, ProtectionPoint, ProtectionStatus
+from kvmha.policy.protection import ProtectionStatus
+from kvmha.problem import REDUCED, WELL, Problem
 from kvmha.remedy import advise, join, with_condition
 from kvmha.tools.linux import unwritable_folders
 
@@ -32,12 +33,12 @@ TEXTS = {
 
 
 def _may_refuse_drain(status: ProtectionStatus) -> bool:
-    return any(point.level != WELL for point in status.points if point.name not in ("backup", "site", "fencing"))
+    return any(point.level != WELL for point in status.points if point.code not in ("backup", "site", "fencing"))
 
 
 def gather_points(
     host: Host, nodes: Collection[str], snapshot: ClusterSnapshot, status: ProtectionStatus
-) -> tuple[ProtectionPoint, ...]:
+) -> tuple[Problem, ...]:
     """Return one point with the faults of these nodes, and the remedy of the first; none if all is well."""
     published = unwritable_files.query(host) if nodes else []
     faults = [(node, fault, path) for node, fault, path in published if node in nodes and fault in TEXTS]
@@ -51,5 +52,5 @@ def gather_points(
             remedy = join(", then ", _RESTART[1:]).format(node=node)
         elif any(other != fault for _node, other, _path in faults) or _may_refuse_drain(status):
             remedy = with_condition("when all else is well:", remedy)
-    point = ProtectionPoint(name="files", level=REDUCED, said=problems, remedy=remedy, part="file system")
+    point = Problem(code="files", level=REDUCED, said=problems, remedy=remedy, part="file system")
     return (point.replace(subjects=tuple(dict.fromkeys(node for node, _fault, _path in faults))),)

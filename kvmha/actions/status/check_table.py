@@ -13,17 +13,9 @@ from kvmha.cluster import check
 from kvmha.cluster.check.rule import ERROR, Finding, run_rules
 from kvmha.cluster.facts import Facts
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.protection import (
-    BAD,
-    NOT_PROTECTED,
-    REDUCED,
-    WELL,
-    GuestProtection,
-    ProtectionPoint,
-    ProtectionStatus,
-)
-from kvmha.policy.protection.records import Level
+from kvmha.policy.protection import NOT_PROTECTED, GuestProtection, ProtectionStatus
 from kvmha.policy.values.formats import format_duration, format_first
+from kvmha.problem import BAD, REDUCED, WELL, Level, Problem
 from kvmha.record import Record
 from kvmha.remedy import Advice, advise, join, remedies_of
 
@@ -129,7 +121,7 @@ def with_findings(
 ) -> ProtectionStatus:
     """Return a status with what the check finds; a saved cluster has no ``reports``."""
     findings = sorted(run_rules(facts, tuple(RULES.values()))[0], key=lambda finding: not _is_bad(finding))
-    bad = {point.name for point in status.points if point.level == BAD}
+    bad = {point.code for point in status.points if point.level == BAD}
     ages = _find_ages(findings, reports) if findings and reports is not None else [""] * len(findings)
     points = [
         _make_point(each, age, snapshot) for each, age in zip(findings, ages) if SAID_BY.get(each.rule) not in bad
@@ -154,8 +146,8 @@ def _is_bad(finding: Finding) -> bool:
     return finding.severity == ERROR and not finding.is_assumed
 
 
-def _make_well_point(facts: Facts, reports: Reports | None) -> ProtectionPoint:
-    point = ProtectionPoint(name=POINT, level=WELL, said="kvmha cluster check finds no error")
+def _make_well_point(facts: Facts, reports: Reports | None) -> Problem:
+    point = Problem(code=POINT, level=WELL, said="kvmha cluster check finds no error")
     if reports is None:
         unchecked = "the nodes and corosync.conf" if facts.ring is None else "the nodes"
         message = f"{point.said}; its rules about {unchecked} are not checked"
@@ -192,7 +184,7 @@ def _find_again(findings: Sequence[Finding], facts: Facts) -> list[Finding]:
     return [each for each in findings if (each.rule, each.subjects, each.message) in found]
 
 
-def _make_point(finding: Finding, age: str, snapshot: ClusterSnapshot) -> ProtectionPoint:
+def _make_point(finding: Finding, age: str, snapshot: ClusterSnapshot) -> Problem:
     subjects = format_first(finding.subjects, MOST_SUBJECTS)
     steps = [Advice(" ".join(step.split()), remedies_of(step)) for step in finding.commands or finding.by_hand]
     remedy = join("; ", steps) or "in cluster.yaml, " + finding.yaml
@@ -204,7 +196,7 @@ def _make_point(finding: Finding, age: str, snapshot: ClusterSnapshot) -> Protec
     doubt = ", in the worst case" if finding.is_assumed else ""
     message = f"{subjects}: {finding.message}{doubt}{age} [{finding.rule}]"
     guests = tuple(guest.name for guest in snapshot.guests if guest.name in finding.subjects)
-    point = ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy, guests=guests)
+    point = Problem(code=POINT, level=level, said=message, remedy=remedy, guests=guests)
     return point.replace(part="link", subjects=finding.subjects) if finding.rule == "network-cut" else point
 
 

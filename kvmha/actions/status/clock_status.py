@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from kvmha.host import Host
-from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.values.formats import format_duration, format_list
+from kvmha.problem import REDUCED, Problem
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker import node_clocks
 
 
-def gather_points(host: Host, here: str, nodes: Collection[str]) -> tuple[ProtectionPoint, ...]:
+def gather_points(host: Host, here: str, nodes: Collection[str]) -> tuple[Problem, ...]:
     """Return one point with those of these nodes whose clocks differ; none if all agree."""
     ahead = {node: seconds for node, seconds in node_clocks.read_differences(host).items() if node in nodes}
     if not ahead:
@@ -27,7 +27,7 @@ def gather_points(host: Host, here: str, nodes: Collection[str]) -> tuple[Protec
         place="on the host whose clock is wrong",
     )
     summary = f"{'; '.join(differences)}: backups and logs get wrong dates, and old backups and disks stay longer"
-    point = ProtectionPoint(name="clocks", level=REDUCED, said=summary, remedy=remedy, part="clock")
+    point = Problem(code="clocks", level=REDUCED, said=summary, remedy=remedy, part="clock")
     # Of two clocks either may be the wrong one.
     return (point.replace(subjects=tuple(ahead if len(others) > len(ahead) else nodes)),)
 

@@ -42,25 +42,15 @@ from kvmha.policy.disks.pools import MAKING
 from kvmha.policy.drbd.redundancy import Redundancy
 from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.policy.hosts import early_warnings
-from kvmha.policy.protection import (
-    BAD,
-    NOT_ASKED,
-    REDUCED,
-    UNKNOWN,
-    WELL,
-    ProtectionPoint,
-    ProtectionStatus,
-    drbd_roles,
-    libvirt_point,
-    recovery_verdict,
-)
+from kvmha.policy.protection import NOT_ASKED, ProtectionStatus, drbd_roles, libvirt_point, recovery_verdict
 from kvmha.policy.protection.broken_parts import DiskHome
 from kvmha.policy.protection.causes import diagnose
 from kvmha.policy.protection.data_points import find_failed_disks
 from kvmha.policy.protection.guests import as_watched
-from kvmha.policy.protection.records import Level, NodeLoss
+from kvmha.policy.protection.records import NodeLoss
 from kvmha.policy.recovery import node_losses, server_room_losses
 from kvmha.policy.values.formats import format_count
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, Level, Problem
 from kvmha.record import Record
 from kvmha.remedy import Advice, advise, remedies_of, with_condition
 from kvmha.store.attributes import HELD_ROLE
@@ -178,11 +168,11 @@ def _list_homes(snapshot: ClusterSnapshot, source: Source) -> dict[str, DiskHome
     return list_homes(source.document.records, source.pools, [node.name for node in snapshot.members])
 
 
-def _postpone_changes(point: ProtectionPoint) -> ProtectionPoint:
+def _postpone_changes(point: Problem) -> Problem:
     """Say that a point's commands have to wait, if a cluster without a majority refuses them."""
-    if point.name == OWN_DEFINITIONS:
+    if point.code == OWN_DEFINITIONS:
         return point.replace(remedy=with_condition(stopped_resources.AFTER_DELAY, point.remedy))
-    if point.name == "site" and remedies_of(point.said):
+    if point.code == "site" and remedies_of(point.said):
         postponed = remedies_of(with_condition(stopped_resources.AFTER_DELAY, point.said))
         return point.replace(said=Advice(f"{point.said}; first all nodes have to be back or fenced", postponed))
     return point
@@ -204,8 +194,8 @@ class _LiveAnswers(Record):
 
     libvirt: LibvirtAnswers
     reports: dict[str, NodeReport]
-    power: Sequence[ProtectionPoint]
-    local_drbd: Sequence[ProtectionPoint]
+    power: Sequence[Problem]
+    local_drbd: Sequence[Problem]
     redundancies: Sequence[Redundancy]
     claims: Sequence[Claim] | None
 
@@ -378,11 +368,11 @@ def _starting_resources(scheduler: _Scheduler, snapshot: ClusterSnapshot) -> fro
         return frozenset()
 
 
-def _local_alerts(host: Host) -> tuple[ProtectionPoint, ...]:
+def _local_alerts(host: Host) -> tuple[Problem, ...]:
     """Return the first line of this node's alert.conf that is ignored, if any is."""
     remedy = "correct that line; " + advise("kvmha alerts", "lists all ignored lines")
     mistakes = alert_conf.find_mistakes(host)[:1]
-    return tuple(ProtectionPoint(name="alerts here", level=REDUCED, said=text, remedy=remedy) for text in mistakes)
+    return tuple(Problem(code="alerts here", level=REDUCED, said=text, remedy=remedy) for text in mistakes)
 
 
 def _list_disks_being_made(live: Cib) -> set[str]:
@@ -392,7 +382,7 @@ def _list_disks_being_made(live: Cib) -> set[str]:
     return set()
 
 
-def _local_drbd(host: Host, live: Cib) -> tuple[Sequence[ProtectionPoint], Sequence[Redundancy]]:
+def _local_drbd(host: Host, live: Cib) -> tuple[Sequence[Problem], Sequence[Redundancy]]:
     """Return the points and the state of DRBD on this node, which has more than the promotion scores in the cluster."""
     if not host.exists(drbd.LOADED):
         return (), ()
@@ -400,7 +390,7 @@ def _local_drbd(host: Host, live: Cib) -> tuple[Sequence[ProtectionPoint], Seque
     from kvmha.resources.drbd import lasting_file, local_replica
 
     being_made = _list_disks_being_made(live)
-    point = ProtectionPoint(name="drbd here", level=UNKNOWN, said="")
+    point = Problem(code="drbd here", level=UNKNOWN, said="")
     try:
         local = [each for each in local_replica.gather_redundancies(host) if each.resource not in being_made]
         resync = resync_status.gather_points(host) if any(each.copies < each.wanted for each in local) else ()
@@ -419,7 +409,7 @@ def _local_drbd(host: Host, live: Cib) -> tuple[Sequence[ProtectionPoint], Seque
     return (*resync, *points), local
 
 
-def _judge_drbd_roles(host: Host, snapshot: ClusterSnapshot, status: ClusterStatus) -> tuple[ProtectionPoint, ...]:
+def _judge_drbd_roles(host: Host, snapshot: ClusterSnapshot, status: ClusterStatus) -> tuple[Problem, ...]:
     """Return what is wrong with the roles of the disks that guests hold; no resource of the cluster shows them."""
     if not any(guest.holds_disks for guest in snapshot.guests):
         return ()
@@ -444,7 +434,7 @@ def _judge_drbd_roles(host: Host, snapshot: ClusterSnapshot, status: ClusterStat
         return ()
 
 
-def find_own_definitions(host: Host, live: Cib, status: ClusterStatus) -> tuple[ProtectionPoint, ...]:
+def find_own_definitions(host: Host, live: Cib, status: ClusterStatus) -> tuple[Problem, ...]:
     """Return the guests of which libvirt on this node has a definition that the cluster does not use.
 
     ``virsh edit`` leaves one. While the guest runs here its monitor reports it; after a crash of the node nothing else
@@ -466,4 +456,4 @@ def find_own_definitions(host: Host, live: Cib, status: ClusterStatus) -> tuple[
     name, domain = next(iter(left.items()))
     drop = advise(("virsh", "undefine", "--keep-nvram", "--keep-tpm", domain), "drops it")
     remedy = advise(f"kvmha guest take {name}", "keeps it") + "; " + drop
-    return (ProtectionPoint(name=OWN_DEFINITIONS, level=REDUCED, said=message, remedy=remedy, guests=tuple(left)),)
+    return (Problem(code=OWN_DEFINITIONS, level=REDUCED, said=message, remedy=remedy, guests=tuple(left)),)

@@ -11,7 +11,8 @@ from kvmha.policy.cluster import stopped_resources, unfinished_work
 from kvmha.policy.cluster.claims import Claim, describe
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.cluster.unfinished_work import ADD, GROW, MOVE, REMOVE, UnfinishedWork
-from kvmha.policy.protection import BAD, WELL, ProtectionPoint, ProtectionStatus
+from kvmha.policy.protection import ProtectionStatus
+from kvmha.problem import BAD, WELL, Problem
 from kvmha.remedy import join, with_condition
 from kvmha.tools.pacemaker.cib import Document
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -34,11 +35,11 @@ def find_condition(snapshot: ClusterSnapshot, status: ProtectionStatus) -> str:
     """Return what unfinished work has to wait for. A node that is fenced or drained holds up none."""
     if stopped_resources.is_start_delayed(snapshot):
         return stopped_resources.AFTER_DELAY
-    faults = {point.name for point in status.points if point.level != WELL and point.name in NEEDED}
+    faults = {point.code for point in status.points if point.level != WELL and point.code in NEEDED}
     # Only a node that is online is asked for its libvirt.
     if "libvirt" in faults or (faults and all(node.is_usable for node in snapshot.members)):
         return "if the nodes' links, storage and libvirt work:"
-    if any(point.name == "disks" and point.level == BAD for point in status.points):
+    if any(point.code == "disks" and point.level == BAD for point in status.points):
         return "if the guest's disks have a current replica:"
     return ""
 
@@ -61,16 +62,16 @@ def _postpone(work: UnfinishedWork, condition: str) -> UnfinishedWork:
 
 def gather_points(
     host: Host, live: Document, cluster: ClusterStatus, held: Sequence[Claim], condition: str
-) -> tuple[ProtectionPoint, ...]:
+) -> tuple[Problem, ...]:
     """Return the points ``commands`` and ``unfinished``, if there is anything to say."""
     lines = [f"{', '.join(claim.guests)}: {describe(claim, host.wall_clock())}" for claim in held if claim.guests]
     left = unfinished.list_left((*unfinished.find(live), *unfinished.read_notes(host)), held)
     left = tuple(_postpone(work, condition or _find_guest_condition(work, cluster)) for work in left)
     claimed = tuple(guest for claim in held for guest in claim.guests)
     points = (
-        ProtectionPoint(name="commands", level=WELL, said="; ".join(lines), guests=claimed),
-        ProtectionPoint(
-            name="unfinished",
+        Problem(code="commands", level=WELL, said="; ".join(lines), guests=claimed),
+        Problem(
+            code="unfinished",
             level=WELL,
             said=join("; ", map(unfinished_work.describe, left)),
             guests=tuple(work.guest for work in left),

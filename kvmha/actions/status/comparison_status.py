@@ -9,8 +9,8 @@ from kvmha.cluster.description import primary_role
 from kvmha.cluster.description.pool_resources import list_resources
 from kvmha.policy.drbd import replica_comparison
 from kvmha.policy.drbd.replica_comparison import ReplicaComparison
-from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
 from kvmha.policy.values.formats import format_count, format_duration, format_kib
+from kvmha.problem import BAD, REDUCED, WELL, Problem
 from kvmha.remedy import Advice, advise, remedies_of, with_condition
 from kvmha.tools.pacemaker.cib import Cib, comparisons, pool_disks
 
@@ -19,7 +19,7 @@ POINT = "compared"
 WHEN_CONNECTED = "when all replicas are connected:"
 
 
-def make_points(live: Cib, now: float) -> list[ProtectionPoint]:
+def make_points(live: Cib, now: float) -> list[Problem]:
     """Return them; none before the first comparison is made or overdue. Raises UserError as ``pool_disks.read``."""
     last = comparisons.read(live)
     problems = list(_list_problems(live, last, now))
@@ -32,17 +32,17 @@ def make_points(live: Cib, now: float) -> list[ProtectionPoint]:
         for name, each in last.items()
         if each.differs_kib
     )
-    return [ProtectionPoint(name=POINT, level=WELL, said="; ".join((summary, *notes)), summary=summary)]
+    return [Problem(code=POINT, level=WELL, said="; ".join((summary, *notes)), summary=summary)]
 
 
-def postpone(point: ProtectionPoint) -> ProtectionPoint:
+def postpone(point: Problem) -> Problem:
     """Say that the commands of a point have to wait: without its peer, no replica is compared or mended."""
     if postponed := remedies_of(with_condition(WHEN_CONNECTED, point.said)):
         return point.replace(said=Advice(f"{point.said}; first all replicas have to be connected", postponed))
     return point.replace(remedy=with_condition(WHEN_CONNECTED, point.remedy)) if point.remedy else point
 
 
-def _list_problems(live: Cib, last: dict[str, ReplicaComparison], now: float) -> Iterator[ProtectionPoint]:
+def _list_problems(live: Cib, last: dict[str, ReplicaComparison], now: float) -> Iterator[Problem]:
     ties = primary_role.list_ties(live)
     disks = pool_disks.read(live)
     doubts = replica_doubts.find(live)
@@ -52,10 +52,10 @@ def _list_problems(live: Cib, last: dict[str, ReplicaComparison], now: float) ->
         own = last.get(name)
         since = own.at if own is not None else disks[name].made_at * disks[name].is_made_whole
         if name in doubts:
-            yield ProtectionPoint(name=POINT, level=BAD if own else REDUCED, said=doubts[name], guests=guests)
+            yield Problem(code=POINT, level=BAD if own else REDUCED, said=doubts[name], guests=guests)
         elif own is not None and own.trouble:
             text = f"{name}: its last comparison has failed: {own.trouble}"
-            yield ProtectionPoint(name=POINT, level=REDUCED, said=text, remedy=remedy, guests=guests)
+            yield Problem(code=POINT, level=REDUCED, said=text, remedy=remedy, guests=guests)
         elif since and now - since > replica_comparison.OVERDUE_S:
             text = f"{name}: its replicas were not compared for {format_duration(now - since)}"
-            yield ProtectionPoint(name=POINT, level=REDUCED, said=text, remedy=remedy, guests=guests)
+            yield Problem(code=POINT, level=REDUCED, said=text, remedy=remedy, guests=guests)

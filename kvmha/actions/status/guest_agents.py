@@ -16,8 +16,8 @@ from kvmha.host import CommandError, Host
 from kvmha.policy.guests import guest_state
 from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.policy.guests.run_state import LibvirtAnswers
-from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.protection.records import format_first_three
+from kvmha.problem import REDUCED, Problem
 from kvmha.remedy import advise
 from kvmha.tools import libvirt
 from kvmha.tools.domain import has_connected_agent
@@ -45,7 +45,7 @@ class GuestAgents:
 
     def gather_points(
         self, host: Host, live: Cib, status: ClusterStatus, answers: LibvirtAnswers
-    ) -> tuple[ProtectionPoint, ...]:
+    ) -> tuple[Problem, ...]:
         """Return one point with the guests whose agents or QEMUs are silent; none if there are none."""
         by_node = {node: list(_list_guests(live, status, answers, node)) for node in answers.answered}
         if host.now() - self._asked_at >= INTERVAL_S:
@@ -62,7 +62,7 @@ class GuestAgents:
                 problem = f"its {part} does not answer" if len(hit) == 1 else f"their {part}s do not answer"
                 problems.append(f"{format_first_three(hit)}: {problem}")
         remedy = advise(f"kvmha guest restart {names[0]} --force", condition="if its console shows that it hangs:")
-        point = ProtectionPoint(name="guests", level=REDUCED, said="; ".join(problems), remedy=remedy, guests=names)
+        point = Problem(code="guests", level=REDUCED, said="; ".join(problems), remedy=remedy, guests=names)
         return (point.replace(part="guest", subjects=names),)
 
 

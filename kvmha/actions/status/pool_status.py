@@ -11,11 +11,12 @@ from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.disks import pool_state
-from kvmha.policy.disks.pool_state import PoolProblem, PoolSample
+from kvmha.policy.disks.pool_state import PoolSample
 from kvmha.policy.disks.pools import FULL_PERCENT, PoolDisk
-from kvmha.policy.protection import REDUCED, UNKNOWN, ProtectionPoint, ProtectionStatus
+from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.protection.broken_parts import DiskHome
 from kvmha.policy.protection.data_points import advise_new_disk, find_failed_disks
+from kvmha.problem import REDUCED, UNKNOWN, Problem
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Cib, pool_disks
 
@@ -29,7 +30,7 @@ def with_pools(
     try:
         disks = pool_disks.read(live)
     except UserError as error:
-        return status.replace(points=(*status.points, ProtectionPoint(name=POINT, level=UNKNOWN, said=str(error))))
+        return status.replace(points=(*status.points, Problem(code=POINT, level=UNKNOWN, said=str(error))))
     stored = stored_samples.read_latest(host)
     now = host.wall_clock()
     in_use = {disk.pool for disk in disks.values()}
@@ -39,8 +40,8 @@ def with_pools(
     samples = [_with_failed_disks(each, failed, disks.values()) for each in samples]
     states = stored_samples.judge_pools((each for each in samples if each.at or each.name in in_use), disks, now=now)
     points = [
-        ProtectionPoint(
-            name=POINT,
+        Problem(
+            code=POINT,
             level=state.level,
             said=pool_state.describe_pool(state, now=now),
             remedy=state.remedy,
@@ -52,7 +53,7 @@ def with_pools(
     ]
     remedy = advise("kvmha cluster apply cluster.yaml", condition="add it to pools in cluster.yaml, and run")
     points += [
-        ProtectionPoint(name=POINT, level=UNKNOWN, said=f"{name}: has disks, but is not in cluster.yaml", remedy=remedy)
+        Problem(code=POINT, level=UNKNOWN, said=f"{name}: has disks, but is not in cluster.yaml", remedy=remedy)
         for name in sorted(in_use - {pool.name for pool in pools})
     ]
     return status.replace(points=(*status.points, *points), pools=states)
@@ -62,7 +63,7 @@ def _with_failed_disks(sample: PoolSample, failed: Mapping[str, set[str]], disks
     """Return a sample with what DRBD has found. LVM may still list a pool whose disk answers no read."""
     names = {disk.name for disk in disks if disk.pool == sample.name}
     problems = (
-        PoolProblem(
+        Problem(
             level=REDUCED,
             said=f"the disk of {sample.place} on {node} has failed",
             remedy=advise_new_disk(node, sample.name),

@@ -11,9 +11,8 @@ from kvmha.host import Host
 from kvmha.nodes import own_name
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy.maintenance.shutdown import UpsState
-from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL, ProtectionPoint
-from kvmha.policy.protection.records import Level
 from kvmha.policy.values.formats import format_duration
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, Level, Problem
 from kvmha.remedy import advise
 from kvmha.store.attributes import SHUTTING_DOWN
 from kvmha.tools import nut
@@ -26,7 +25,7 @@ TIMEOUT_S = 1.0
 END_IT = "kvmha cluster start"
 
 
-def gather_points(host: Host, source: Source) -> tuple[ProtectionPoint, ...]:
+def gather_points(host: Host, source: Source) -> tuple[Problem, ...]:
     """Return the points of the running cluster; none without a UPS and with nothing under way."""
     status = source.status
     root = source.document.root
@@ -42,11 +41,11 @@ def gather_points(host: Host, source: Source) -> tuple[ProtectionPoint, ...]:
     )
 
 
-def _point(level: Level, text: str, remedy: str = "", guests: Iterable[str] = ()) -> ProtectionPoint:
-    return ProtectionPoint(name="power", level=level, said=text, remedy=remedy, guests=tuple(guests))
+def _point(level: Level, text: str, remedy: str = "", guests: Iterable[str] = ()) -> Problem:
+    return Problem(code="power", level=level, said=text, remedy=remedy, guests=tuple(guests))
 
 
-def _judge_upses(host: Host, by_node: Mapping[str, str], status: ClusterStatus) -> Iterator[ProtectionPoint]:
+def _judge_upses(host: Host, by_node: Mapping[str, str], status: ClusterStatus) -> Iterator[Problem]:
     """Ask the UPSes of the nodes that are online; without a description of them, the one that upsmon watches here."""
     away = {node.name for node in status.nodes if not node.is_online}
     fed: dict[str, list[str]] = {}
@@ -62,7 +61,7 @@ def _judge_upses(host: Host, by_node: Mapping[str, str], status: ClusterStatus) 
         yield _point(WELL, f"{', '.join(fed)}: on mains").replace(summary="each UPS is on mains")
 
 
-def _judge_ups(ups: str, nodes: str, state: UpsState | None) -> ProtectionPoint | None:
+def _judge_ups(ups: str, nodes: str, state: UpsState | None) -> Problem | None:
     if state is None:
         return _point(
             UNKNOWN, f"{ups} does not answer: {nodes} would not shut down in time", advise(("upsc", ups), "shows why")
@@ -81,7 +80,7 @@ def _format_age(since: float | None, now: float) -> str:
     return f" for {format_duration(now - since)}" if since else ""
 
 
-def _judge_hold(root: Element, status: ClusterStatus, now: float) -> Iterator[ProtectionPoint]:
+def _judge_hold(root: Element, status: ClusterStatus, now: float) -> Iterator[Problem]:
     held = sorted(shutdown_hold.list_held(root))
     left_s = shutdown_hold.read_end(root) - now
     if not held:
@@ -103,7 +102,7 @@ def _judge_hold(root: Element, status: ClusterStatus, now: float) -> Iterator[Pr
         yield _point(BAD, text, advise(END_IT, "removes the hold", condition=condition), held)
 
 
-def _judge_drains(root: Element, status: ClusterStatus, now: float) -> Iterator[ProtectionPoint]:
+def _judge_drains(root: Element, status: ClusterStatus, now: float) -> Iterator[Problem]:
     marks = ups_drain.read_marks(root)
     for node in (node for node in status.nodes if node.name in marks and node.is_standby):
         text = f"{node.name}: drained{_format_age(marks[node.name], now)}, as its UPS has failed; until its next boot"
@@ -117,7 +116,7 @@ def _judge_drains(root: Element, status: ClusterStatus, now: float) -> Iterator[
             yield _point(REDUCED, f"{text}, for another minute", guests=[move.guest])
 
 
-def _judge_notes(host: Host, live: Cib, status: ClusterStatus) -> Iterator[ProtectionPoint]:
+def _judge_notes(host: Host, live: Cib, status: ClusterStatus) -> Iterator[Problem]:
     away = {node.name for node in status.nodes if not node.is_online}
     if not away:
         return
@@ -135,7 +134,7 @@ def _judge_notes(host: Host, live: Cib, status: ClusterStatus) -> Iterator[Prote
             yield _point(REDUCED, text)
 
 
-def _count_fencings(host: Host, status: ClusterStatus) -> Iterator[ProtectionPoint]:
+def _count_fencings(host: Host, status: ClusterStatus) -> Iterator[Problem]:
     for node in status.nodes:
         fencings = boot_loop.read(host, node.name)
         count = len(fencings.list_recent(host.now()))

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from kvmha.host import Host
 from kvmha.policy.drbd import resync_progress
-from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.protection.records import format_first_three
 from kvmha.policy.values.formats import format_bytes, format_count, format_duration
+from kvmha.problem import REDUCED, Problem
 from kvmha.store.attributes import STALLED_RESYNCS
 from kvmha.tools.drbd import resyncs
 from kvmha.tools.pacemaker import node_attributes
@@ -19,7 +19,7 @@ STANDBY = "until then, a standby of the source would shut these guests down"
 """Pacemaker stops what no other node can run, and asks no agent before."""
 
 
-def gather_points(host: Host) -> tuple[ProtectionPoint, ...]:
+def gather_points(host: Host) -> tuple[Problem, ...]:
     """Return the points while anything is resynchronised, which takes SAMPLE_S. Raises CommandError."""
     before = resyncs.query(host)
     if not before:
@@ -41,15 +41,15 @@ def gather_points(host: Host) -> tuple[ProtectionPoint, ...]:
         message = f"not known when protection is back: {work}, and nothing was copied in {SAMPLE_S:.0f} s"
     running = [each.resource for each in after if not each.is_paused]
     turn = f"copying {format_first_three(running)}" if running else "all are paused"
-    return (*stalls, ProtectionPoint(name="resync", level=REDUCED, said=f"{message}; {turn}; {STANDBY}"))
+    return (*stalls, Problem(code="resync", level=REDUCED, said=f"{message}; {turn}; {STANDBY}"))
 
 
-def _gather_stalls(host: Host) -> list[ProtectionPoint]:
+def _gather_stalls(host: Host) -> list[Problem]:
     """Return a point for each resynchronisation that the watch of its receiving node has found stalled."""
     by_node = node_attributes.of_all_nodes(host, STALLED_RESYNCS, timeout=QUERY_TIMEOUT_S)
     points = []
     for node, value in by_node.items():
         for resource, _, paused_by in (word.rpartition(":") for word in value.split()):
             problem, remedy = resync_progress.describe_stall(resource, node, paused_by)
-            points.append(ProtectionPoint(name="resync", level=REDUCED, said=problem, remedy=remedy))
+            points.append(Problem(code="resync", level=REDUCED, said=problem, remedy=remedy))
     return points

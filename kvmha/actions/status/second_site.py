@@ -10,11 +10,12 @@ from kvmha.cluster.state import cluster_source, site_state
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
-from kvmha.policy.protection import UNKNOWN, ProtectionPoint, ProtectionStatus
+from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.sites import site_status
 from kvmha.policy.sites.site import SiteSettings
 from kvmha.policy.sites.site_status import SiteStatus
 from kvmha.policy.sites.site_switch import Watch
+from kvmha.problem import UNKNOWN, Problem
 from kvmha.store.blocks import ABSENCES
 from kvmha.store.files import SITE_YAML
 from kvmha.tools.pacemaker import absences, cib
@@ -57,7 +58,7 @@ def with_site(
     try:
         site = _judge_cluster(settings, document, (guest.name for guest in status.guests if guest.nodes), now, watch)
     except UserError as error:
-        point = ProtectionPoint(name=site_status.POINT, level=UNKNOWN, said=str(error))
+        point = Problem(code=site_status.POINT, level=UNKNOWN, said=str(error))
         return status.replace(points=(*status.points, point))
     guests = tuple(
         guest.replace(state="away", run_state="away", said=f"away at {site.standby}")

@@ -8,8 +8,9 @@ from kvmha.cluster.state.node_report import NodeReport
 from kvmha.host import CommandError, Host
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.fencing import survivor
-from kvmha.policy.protection import WELL, ProtectionStatus
+from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.protection.node_points import judge_split
+from kvmha.problem import WELL
 from kvmha.tools.systemd import systemctl
 
 TIMEOUT_S = 5.0
@@ -19,7 +20,7 @@ def with_timer(
     host: Host, status: ProtectionStatus, snapshot: ClusterSnapshot, reports: Mapping[str, NodeReport]
 ) -> ProtectionStatus:
     """Return the status with what the timer will mend, if it runs here and is not off on the node that has to act."""
-    if all(point.level == WELL for point in status.points if point.name == "split"):
+    if all(point.level == WELL for point in status.points if point.code == "split"):
         return status
     try:
         units = systemctl.query_units(host, survivor.TIMER, timeout=TIMEOUT_S)

@@ -21,12 +21,13 @@ from kvmha.nodes import own_name
 from kvmha.policy.cluster.cluster_snapshot import ADDRESS, GUEST, ClusterSnapshot, Node
 from kvmha.policy.fencing import fencing_proof
 from kvmha.policy.guests.run_state import RUNNING
-from kvmha.policy.protection import BAD, ProtectionStatus
+from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.recovery import recovery_objectives
 from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery, RecoveryObjective
 from kvmha.policy.sites import site_status
 from kvmha.policy.sites.site_status import SiteStatus
 from kvmha.policy.values.formats import format_age, format_seconds
+from kvmha.problem import BAD
 from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.store.files import SITE_YAML

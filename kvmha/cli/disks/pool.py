@@ -14,8 +14,8 @@ from kvmha.cli import output
 from kvmha.errors import UserError, no_such
 from kvmha.policy.disks import pool_state
 from kvmha.policy.disks.pool_state import PoolState
-from kvmha.policy.protection import WELL
 from kvmha.policy.values.formats import format_bytes
+from kvmha.problem import WELL
 from kvmha.record import plain
 
 if TYPE_CHECKING:

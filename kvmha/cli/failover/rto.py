@@ -12,7 +12,6 @@ from kvmha.cli import cluster_options, output
 from kvmha.cluster.downtime import outage_history
 from kvmha.host import Host
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.protection import WELL
 from kvmha.policy.recovery.recovery_objectives import (
     BREAKS,
     KEEPS,
@@ -22,6 +21,7 @@ from kvmha.policy.recovery.recovery_objectives import (
     RecoveryObjective,
 )
 from kvmha.policy.values.formats import format_age, format_seconds
+from kvmha.problem import WELL
 from kvmha.record import plain
 
 PROMISE_BROKEN = 1
@@ -51,7 +51,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
         output.print_wrapped(f"{entry.guest}: {entry.said}" for entry in entries if entry.said)
         output.print_wrapped(f"{entry.guest}: {entry.wait}" for entry in entries if entry.wait)
         output.print_wrapped(f"{entry.guest}: {saving}" for entry in entries for saving in entry.boot_savings)
-        failed = (point for point in status.points if point.name == check_table.POINT and point.level != WELL)
+        failed = (point for point in status.points if point.code == check_table.POINT and point.level != WELL)
         output.print_wrapped(f"{point.said}; remedy: {point.remedy}" for point in failed)
         report.finish()
     return PROMISE_BROKEN if any(entry.verdict in (BREAKS, UNKNOWN) for entry in entries) else 0

@@ -15,8 +15,9 @@ from kvmha.cli import cluster_options
 from kvmha.errors import UserError
 from kvmha.host import Host, dates
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.protection import WELL, ProtectionStatus
+from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery
+from kvmha.problem import WELL
 
 if TYPE_CHECKING:
     from rich.console import Group

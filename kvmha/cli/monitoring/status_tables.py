@@ -11,9 +11,10 @@ from rich.text import Text
 
 from kvmha.cli.output import wrap_line
 from kvmha.policy.cluster.cluster_snapshot import ADDRESS, FENCING, GUEST, ClusterSnapshot
-from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL, GuestProtection, ProtectionPoint, ProtectionStatus
+from kvmha.policy.protection import GuestProtection, ProtectionStatus
 from kvmha.policy.protection.records import Cause
 from kvmha.policy.values.formats import format_age, format_first
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, Problem
 
 STYLES = {WELL: "green", REDUCED: "yellow", BAD: "bold red", UNKNOWN: "yellow"}
 
@@ -70,7 +71,7 @@ def _group_guests(status: ProtectionStatus) -> Table:
     return table
 
 
-def _points_table(points: Sequence[ProtectionPoint], width: int) -> Table:
+def _points_table(points: Sequence[Problem], width: int) -> Table:
     table = Table(box=None, show_header=False, padding=(0, GAP, 0, 0), pad_edge=False)
     table.add_column(no_wrap=True)
     table.add_column(no_wrap=True)
@@ -82,11 +83,11 @@ def _points_table(points: Sequence[ProtectionPoint], width: int) -> Table:
     return table
 
 
-def _needs_person(point: ProtectionPoint) -> bool:
-    return point.level != WELL or point.name == "unfinished"
+def _needs_person(point: Problem) -> bool:
+    return point.level != WELL or point.code == "unfinished"
 
 
-def _format_point(point: ProtectionPoint, width: int) -> Text:
+def _format_point(point: Problem, width: int) -> Text:
     """Return the text of a point; one line unless it needs a person."""
     if _needs_person(point):
         return Text(f"{point.said}\nremedy: {point.remedy}" if point.remedy else point.said)

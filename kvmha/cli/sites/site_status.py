@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from kvmha.actions.status.second_site import gather_site
 from kvmha.cli import output
 from kvmha.host import Host
-from kvmha.policy.protection import WELL
 from kvmha.policy.sites import site_status
 from kvmha.policy.sites.site import format_loss
 from kvmha.policy.sites.site_status import SiteStatus
+from kvmha.problem import WELL
 from kvmha.record import plain
 
 NOT_WELL = 1

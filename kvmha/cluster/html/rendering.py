@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import kvmha
 from kvmha.host import dates
-from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL
 
 if TYPE_CHECKING:
     import jinja2

@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING, Literal
 
 from kvmha.cluster.downtime.drill_records import Recovery
 from kvmha.errors import UserError, cannot_read
-from kvmha.policy.protection import ProtectionPoint
-from kvmha.policy.protection.records import Level
+from kvmha.problem import Level, Problem
 from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.remedy import advise
 from kvmha.store.file_row import File
@@ -61,7 +60,7 @@ class Incident(Record):
     """What would have made it shorter."""
     level: Level | Literal[""] = ""
     """Of the cluster's protection, when the report was written."""
-    points: tuple[ProtectionPoint, ...] = ()
+    points: tuple[Problem, ...] = ()
     """What was not safe then."""
     notes: tuple[str, ...] = ()
     """What could not be read."""

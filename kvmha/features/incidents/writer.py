@@ -24,7 +24,7 @@ from kvmha.nodes import journals, own_name
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import Call, Nothing
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.protection import WELL
+from kvmha.problem import WELL
 from kvmha.remedy import advise, with_remedy
 from kvmha.store.files import INCIDENTS_LOCK
 from kvmha.tools.corosync import corosync_conf

@@ -19,10 +19,11 @@ from kvmha.policy.fencing import fencing_proof
 from kvmha.policy.guests import run_state
 from kvmha.policy.placement import PlacementCluster
 from kvmha.policy.placement.host_fit import MEMORY
-from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL, ProtectionStatus
+from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.recovery import recovery_objectives, server_room_losses
 from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery
 from kvmha.policy.values.units import MIB
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.qemu import qemu_process
@@ -121,7 +122,7 @@ def add_status(snapshot: ClusterSnapshot, status: ProtectionStatus, samples: Sam
     levels: dict[str, int] = {}
     for point in status.points:
         # There is one for each DRBD resource that is not well.
-        levels[point.name] = max(levels.get(point.name, 0), LEVELS[point.level])
+        levels[point.code] = max(levels.get(point.code, 0), LEVELS[point.level])
     for name, level in levels.items():
         samples.add("kvmha_point_level", level, name)
     kept_stopped = stopped_resources.find_kept_stopped(snapshot)

@@ -91,7 +91,7 @@ def _send_alert(live: LiveCluster, told: set[str], say: Callable[[str], None]) -
     names = [name for name in status.double_runs if name not in told]
     if not names:
         return
-    point = next(point for point in status.points if point.name == "actions")
+    point = next(point for point in status.points if point.code == "actions")
     sentence = with_remedy(f"{point.said}. Two copies that write to one disk destroy its data", point.remedy)
     say(sentence)
     alert.tell(host, "double-run", ", ".join(names), sentence)

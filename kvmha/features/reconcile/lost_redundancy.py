@@ -70,7 +70,7 @@ def _send_alerts(
     host: Host, reports: Mapping[str, RedundancyReport], say: Callable[[str], None], *, is_sender: bool
 ) -> bool:
     """Tell of new faults that the last run has seen too: by then all nodes have reported. Tell whether none waits."""
-    points = {point.name: point for point in early_warnings.make_points(reports)}
+    points = {point.code: point for point in early_warnings.make_points(reports)}
     is_done = True
     for name, faults in early_warnings.list_faults(reports).items():
         noted = state_file.read(host, NOTES, name)

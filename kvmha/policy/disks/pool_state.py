@@ -9,12 +9,11 @@ from collections.abc import Iterator, Sequence
 from typing import Literal
 
 from kvmha.policy.disks.pools import FULL_PERCENT, PoolDisk, PoolUse
-from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
-from kvmha.policy.protection.records import Level
 from kvmha.policy.values.formats import format_age, format_bytes, format_count, format_first
 from kvmha.policy.values.units import DAY_S, HOUR_S
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, Level, Problem
 from kvmha.record import Record
-from kvmha.remedy import Remedy, advise, join, remedies_of
+from kvmha.remedy import advise, join
 
 BAD_PERCENT = 95.0
 # The alert rules for Prometheus have the same limits.
@@ -41,21 +40,6 @@ PRUNE_NOW = advise("kvmha pool prune NAME --now --confirm NAME", blanks=["NAME"]
 _MEASURE = advise("journalctl -u kvmha-pools", "shows why", condition="it is measured within a minute; if not,")
 
 
-class PoolProblem(Record):
-    """One thing that is wrong with a pool."""
-
-    level: Level
-    said: str
-    remedy: str = ""
-
-    _json_properties = ("remedies",)
-
-    @property
-    def remedies(self) -> tuple[Remedy, ...]:
-        """The commands that ``remedy`` advises."""
-        return remedies_of(self.remedy)
-
-
 class PoolFill(Record):
     """How full a pool was at one time, and where that leads."""
 
@@ -76,7 +60,7 @@ class PoolSample(Record):
     at: float = 0.0
     fills: tuple[PoolFill, ...] = ()
     """One, or one of each node that has its own; from an earlier look if the pool did not answer."""
-    problems: tuple[PoolProblem, ...] = ()
+    problems: tuple[Problem, ...] = ()
     alerted_at: float = 0.0
     alerted_level: Level | Literal[""] = ""
     """Of the last alert that this node has sent about it."""
@@ -88,7 +72,7 @@ class PoolState(Record):
     name: str
     kind: str
     level: Level
-    problems: tuple[PoolProblem, ...]
+    problems: tuple[Problem, ...]
     disks: int
     unused_disks: int
     promised: int
@@ -143,7 +127,7 @@ def judge_pool(sample: PoolSample, disks: Sequence[PoolDisk], *, now: float) -> 
     )
 
 
-def find_lack_of_room(sample: PoolSample, unused_disks: int = 0) -> Iterator[PoolProblem]:
+def find_lack_of_room(sample: PoolSample, unused_disks: int = 0) -> Iterator[Problem]:
     """Yield one problem if a pool is nearly full, or soon will be: that of the node on which it is worst."""
     ranked = [(_judge_fill(fill), fill) for fill in sorted(sample.fills, key=lambda each: -each.use.percent)]
     worst_first = [(level, fill) for wanted in (BAD, REDUCED) for level, fill in ranked if level == wanted]
@@ -160,15 +144,15 @@ def find_lack_of_room(sample: PoolSample, unused_disks: int = 0) -> Iterator[Poo
         said += ": a full pool stops all its guests"
     remedy = (MORE_METADATA if is_metadata else MORE_ROOM[sample.kind]).format(place=sample.place)
     prune = ", or " + PRUNE_NOW + f" for {format_count(unused_disks, 'unused disk')}" if unused_disks else ""
-    yield PoolProblem(level=level, said=said, remedy=remedy + prune)
+    yield Problem(level=level, said=said, remedy=remedy + prune)
 
 
-def find_lack_for_new_host(use: PoolUse, needed: int, place: str) -> Iterator[PoolProblem]:
+def find_lack_for_new_host(use: PoolUse, needed: int, place: str) -> Iterator[Problem]:
     """Yield a problem if the pool is not too full, but would be with the bytes that a new host needs for it."""
     if use.percent <= FULL_PERCENT < use.replace(used=needed).percent:
         sizes = f"up to {format_bytes(needed)} of {format_bytes(use.size)}"
         said = f"a new host would need {sizes}, as clones may not share their blocks there"
-        yield PoolProblem(level=REDUCED, said=said, remedy=MORE_ROOM["drbd"].format(place=place))
+        yield Problem(level=REDUCED, said=said, remedy=MORE_ROOM["drbd"].format(place=place))
 
 
 def _judge_fill(fill: PoolFill) -> Level:
@@ -178,17 +162,17 @@ def _judge_fill(fill: PoolFill) -> Level:
     return REDUCED if is_soon or fill.use.percent > FULL_PERCENT else WELL
 
 
-def _find_old_sample(sample: PoolSample, now: float) -> Iterator[PoolProblem]:
+def _find_old_sample(sample: PoolSample, now: float) -> Iterator[Problem]:
     age_s = now - min((fill.at for fill in sample.fills), default=sample.at)
     # Where the pool did not answer, that is the cause, and has the remedy.
     remedy = "" if sample.problems and 0 <= now - sample.at <= OLD_S else _MEASURE
     if not sample.fills:
         if not sample.problems or remedy:
-            yield PoolProblem(level=UNKNOWN, said="not measured on this node yet", remedy=remedy)
+            yield Problem(level=UNKNOWN, said="not measured on this node yet", remedy=remedy)
     elif age_s < -CLOCK_STEP_S:
-        yield PoolProblem(level=UNKNOWN, said="measured before the clock was set back", remedy=remedy)
+        yield Problem(level=UNKNOWN, said="measured before the clock was set back", remedy=remedy)
     elif age_s > OLD_S or any(fill.at != sample.at for fill in sample.fills):
-        yield PoolProblem(level=UNKNOWN, said=f"last measured {format_age(age_s)}", remedy=remedy)
+        yield Problem(level=UNKNOWN, said=f"last measured {format_age(age_s)}", remedy=remedy)
 
 
 def is_alert_due(sample: PoolSample, level: Level, *, now: float) -> bool:

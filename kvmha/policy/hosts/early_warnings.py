@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from kvmha.policy.protection import REDUCED, ProtectionPoint
 from kvmha.policy.values.formats import format_count
 from kvmha.policy.values.units import DAY_S
+from kvmha.problem import REDUCED, Problem
 from kvmha.record import Record
 from kvmha.remedy import advise
 
@@ -69,7 +69,7 @@ def list_faults(reports: Mapping[str, RedundancyReport]) -> dict[str, set[str]]:
     }
 
 
-def make_points(reports: Mapping[str, RedundancyReport]) -> Iterator[ProtectionPoint]:
+def make_points(reports: Mapping[str, RedundancyReport]) -> Iterator[Problem]:
     """Yield a point for the dead links, and one for the certificates; none for what is well."""
     if links := _list_links(reports):
         said = "; ".join(f"corosync's link {number} is dead between {one} and {other}" for number, one, other in links)
@@ -77,12 +77,12 @@ def make_points(reports: Mapping[str, RedundancyReport]) -> Iterator[ProtectionP
         ends = tuple(sorted({end for _number, *pair in links for end in pair}))
         look = advise("corosync-cfgtool -s", "shows its address", node=node)
         remedy = f"repair its cable, switch or firewall before the last link fails; {look}"
-        yield ProtectionPoint(name=LINKS, level=REDUCED, said=said, remedy=remedy, part="link", subjects=ends)
+        yield Problem(code=LINKS, level=REDUCED, said=said, remedy=remedy, part="link", subjects=ends)
     if ending := [_describe(node, each.certificate) for node, each in sorted(reports.items()) if each.certificate]:
         said = f"{'; '.join(ending)}; after the end no guest migrates, and libvirt does not start"
         condition = "with ca-key.pem in the folder certificates:"
         remedy = advise("kvmha cluster setup cluster.yaml", "renews them", condition=condition)
-        point = ProtectionPoint(name=CERTIFICATES, level=REDUCED, said=said, remedy=remedy, part="certificate")
+        point = Problem(code=CERTIFICATES, level=REDUCED, said=said, remedy=remedy, part="certificate")
         yield point.replace(subjects=tuple(node for node in sorted(reports) if reports[node].certificate))
 
 

@@ -5,8 +5,7 @@ from __future__ import annotations
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.placement import cluster_from_snapshot
 from kvmha.policy.placement.host_fit import MEMORY, Bins
-from kvmha.policy.protection import BAD, REDUCED, WELL
-from kvmha.policy.protection.records import Level
+from kvmha.problem import BAD, REDUCED, WELL, Level
 from kvmha.record import Record
 
 

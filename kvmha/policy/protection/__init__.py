@@ -16,13 +16,9 @@ from kvmha.policy.protection.fencing_point import judge_fencing
 from kvmha.policy.protection.guests import as_watched, judge_guests, list_cluster_guests
 from kvmha.policy.protection.node_points import NODE_REMEDIES, judge_management, judge_nodes, judge_quorum, judge_split
 from kvmha.policy.protection.records import (
-    BAD,
     NOT_BACK,
     NOT_PROTECTED,
-    REDUCED,
     ROOM,
-    UNKNOWN,
-    WELL,
     GuestProtection,
     ProtectionPoint,
     ProtectionStatus,
@@ -34,6 +30,7 @@ from kvmha.policy.protection.resource_points import (
     judge_resources,
     judge_room,
 )
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL
 
 __all__ = [
     "BAD",

@@ -14,7 +14,8 @@ from kvmha.policy.drbd.redundancy import Redundancy
 from kvmha.policy.guests.guest_state import ENDED, HANGS, STUCK
 from kvmha.policy.networks import cut_networks
 from kvmha.policy.protection.data_points import find_failed_disks
-from kvmha.policy.protection.records import REDUCED, ROOM, WELL, ProtectionPoint, ProtectionStatus
+from kvmha.policy.protection.records import ROOM, ProtectionStatus
+from kvmha.problem import REDUCED, WELL, Problem
 from kvmha.record import Record
 
 
@@ -78,7 +79,7 @@ class BrokenParts:
             return False
         return HANGS in failure.reason or STUCK in failure.reason or ENDED in failure.reason
 
-    def explains(self, point: ProtectionPoint) -> bool:
+    def explains(self, point: Problem) -> bool:
         """Tell whether a point is a symptom."""
         if point.level == WELL:
             return False
@@ -100,7 +101,7 @@ class BrokenParts:
             "libvirt": lambda: self._are_cut_off(point.subjects) or self._are_ill(point.guests),
             "guests": lambda: self._are_ill(point.guests),
         }
-        return self._has_any() and point.name in tests and tests[point.name]()
+        return self._has_any() and point.code in tests and tests[point.code]()
 
     def _has_any(self) -> bool:
         return any((self.hosts, self.disks, self.parted, self.guests, self._cut, self._devices))

@@ -16,9 +16,10 @@ from kvmha.policy.guests.guest_state import HANGS, STUCK
 from kvmha.policy.protection.broken_parts import BrokenParts, DiskHome
 from kvmha.policy.protection.data_points import advise_new_disk
 from kvmha.policy.protection.node_points import describe_node
-from kvmha.policy.protection.records import NOT_BACK, Cause, GuestProtection, Part, ProtectionPoint, ProtectionStatus
+from kvmha.policy.protection.records import NOT_BACK, Cause, GuestProtection, ProtectionStatus
 from kvmha.policy.protection.resource_points import advise_after_failure
 from kvmha.policy.values.formats import format_first, format_list
+from kvmha.problem import Part, Problem
 from kvmha.remedy import advise
 
 MOST_NAMED = 3
@@ -66,7 +67,7 @@ def _with_standstill(guest: GuestProtection, waits_for_disk: bool) -> GuestProte
     return guest.replace(run_state=run_state.FROZEN) if HANGS in guest.remark or STUCK in guest.remark else guest
 
 
-def _is_of_host(point: ProtectionPoint, hosts: set[str]) -> bool:
+def _is_of_host(point: Problem, hosts: set[str]) -> bool:
     return point.part == "host" and hosts.issuperset(point.subjects)
 
 
@@ -75,9 +76,7 @@ def _name(names: Iterable[str]) -> str:
     return format_first(names, MOST_NAMED) if len(names) > MOST_NAMED + 1 else format_list(names)
 
 
-def _describe_host(
-    status: ProtectionStatus, snapshot: ClusterSnapshot, name: str, named: Sequence[ProtectionPoint]
-) -> Cause:
+def _describe_host(status: ProtectionStatus, snapshot: ClusterSnapshot, name: str, named: Sequence[Problem]) -> Cause:
     (node,) = (each for each in snapshot.members if each.name == name)
     said, remedy = describe_node(snapshot, node)
     cause = Cause(part="host", subjects=(name,), said=said, remedy=remedy)
@@ -127,7 +126,7 @@ def _describe_replication(broken: BrokenParts) -> Iterator[Cause]:
         )
 
 
-def _describe_named(snapshot: ClusterSnapshot, points: Sequence[ProtectionPoint]) -> Iterator[Cause]:
+def _describe_named(snapshot: ClusterSnapshot, points: Sequence[Problem]) -> Iterator[Cause]:
     """Yield the causes that points have named themselves."""
     titles = {"pool": "pool ", "clock": "the clock of ", "fence device": "the fence device "}
     for point in points:

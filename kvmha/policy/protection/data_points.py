@@ -10,21 +10,16 @@ from kvmha.policy import placement
 from kvmha.policy.backups import backup_plan, backup_upkeep
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.placement.host_fit import BANNED
-from kvmha.policy.protection.records import (
-    BAD,
-    REDUCED,
-    WELL,
-    ProtectionPoint,
-    format_first_three,
-)
+from kvmha.policy.protection.records import format_first_three
 from kvmha.policy.values.formats import format_age, format_count
+from kvmha.problem import BAD, REDUCED, WELL, Problem
 from kvmha.remedy import advise
 
 if TYPE_CHECKING:
-    from kvmha.policy.protection.records import Level
+    from kvmha.problem import Level
 
 
-def judge_disks(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
+def judge_disks(snapshot: ClusterSnapshot) -> Iterable[Problem]:
     """Say which DRBD resources lack a second replica that is up to date, if the cluster has any."""
     disks = sorted({replica.disk for replica in snapshot.replicas})
     if not disks:
@@ -46,10 +41,10 @@ def judge_disks(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
         failed = [f"a disk of {node} has failed" for node in find_failed_disks(snapshot)]
         message = "; ".join((*failed, *(message for _, message in lacking)))
         remedy = advise("kvmha drbd status", "shows the replicas")
-        yield ProtectionPoint(name="disks", level=level, said=message, remedy=remedy)
+        yield Problem(code="disks", level=level, said=message, remedy=remedy)
     else:
         subject = "1 DRBD resource is" if len(disks) == 1 else f"{len(disks)} DRBD resources are"
-        yield ProtectionPoint(name="disks", level=WELL, said=f"{subject} up to date on two nodes or more")
+        yield Problem(code="disks", level=WELL, said=f"{subject} up to date on two nodes or more")
 
 
 def find_failed_disks(snapshot: ClusterSnapshot) -> dict[str, set[str]]:
@@ -67,7 +62,7 @@ def advise_new_disk(node: str, pool: str) -> str:
     return advise(command, condition=f"put a new disk into {node}, and run", blanks=["DEVICE"])
 
 
-def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
+def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Problem]:
     """Say how old the copies of the running guests' UEFI variables and TPMs are, if any have such."""
     guests = [(guest.name, guest.firmware) for guest in snapshot.guests if guest.firmware and guest.nodes]
     if not guests or now is None:
@@ -85,8 +80,8 @@ def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Pro
                 names.append(name)
     if problems:
         remedy = advise(f"kvmha log --guest {names[0]}", "shows why")
-        yield ProtectionPoint(
-            name="firmware",
+        yield Problem(
+            code="firmware",
             level=REDUCED,
             said=format_first_three(problems),
             remedy=remedy,
@@ -96,10 +91,10 @@ def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Pro
     name, record = max(guests, key=lambda guest: guest[1].generation)
     newest = f"last change: {name}, {format_age(now - record.generation)}"
     message = f"UEFI variables and TPM of {format_count(len(guests), 'guest')} are on all their nodes"
-    yield ProtectionPoint(name="firmware", level=WELL, said=f"{message}; {newest}", summary=message)
+    yield Problem(code="firmware", level=WELL, said=f"{message}; {newest}", summary=message)
 
 
-def judge_backup(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
+def judge_backup(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Problem]:
     """Say how old the guests' backups are, if any are made."""
     states = backup_plan.judge_backups(snapshot, now=now) if now is not None else ()
     if not states or snapshot.backups is None or now is None:
@@ -112,8 +107,8 @@ def judge_backup(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Prote
     if problems:
         is_bad = any(place.damage for place in places) or any(each.is_bad for each in states)
         level: Level = BAD if is_bad else REDUCED
-        yield ProtectionPoint(
-            name="backup",
+        yield Problem(
+            code="backup",
             level=level,
             said=format_first_three(problems),
             remedy=advise("kvmha backup status"),
@@ -124,7 +119,7 @@ def judge_backup(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Prote
     age = f"oldest backup: {oldest.guest}, {format_age(oldest.age_s or 0.0)}" if oldest else "all at another site"
     parts = [format_count(len(states), "guest"), age, backup_upkeep.format_done("verified", places[0].verified_age_s)]
     parts += [backup_upkeep.format_done("copied", place.copied_age_s) for place in places[1:]]
-    yield ProtectionPoint(name="backup", level=WELL, said=", ".join(parts), summary=", ".join(parts[:2]))
+    yield Problem(code="backup", level=WELL, said=", ".join(parts), summary=", ".join(parts[:2]))
 
 
 def _is_replica_of(snapshot: ClusterSnapshot, name: str, disk: str) -> bool:

@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator, Sequence
 
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.drbd.replica import PRIMARY, Replica
-from kvmha.policy.protection.records import BAD, REDUCED, ProtectionPoint
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import BAD, REDUCED, Problem
 from kvmha.remedy import advise
 
 NAME = "drbd roles"
@@ -18,7 +18,7 @@ NAME = "drbd roles"
 
 def judge_roles(
     snapshot: ClusterSnapshot, here: str, replicas: Sequence[Replica], is_held: Callable[[str], bool]
-) -> Iterator[ProtectionPoint]:
+) -> Iterator[Problem]:
     """Yield what is wrong with the roles of this node's replicas; ``is_held`` tells whether kvmha has promoted one."""
     guests = {disk: guest for guest in snapshot.guests if guest.holds_disks for disk in guest.disks}
     for replica in replicas:
@@ -35,7 +35,7 @@ def judge_roles(
         is_beside_guest = here in guest.nodes if replica.is_promoted else bool(set(guest.nodes) - {here})
         if len(primaries) > 1:
             said = f"{disk}: Primary on {format_list(primaries)}, and {guest.name} does not migrate"
-            yield ProtectionPoint(name=NAME, level=BAD, said=said, remedy=remedy, guests=(guest.name,))
+            yield Problem(code=NAME, level=BAD, said=said, remedy=remedy, guests=(guest.name,))
         elif primaries and not is_beside_guest and (guest.nodes or not is_held(disk)):
             said = f"{disk}: Primary on {primaries[0]}, where {guest.name} does not run; it can start on no other node"
-            yield ProtectionPoint(name=NAME, level=REDUCED, said=said, remedy=remedy, guests=(guest.name,))
+            yield Problem(code=NAME, level=REDUCED, said=said, remedy=remedy, guests=(guest.name,))

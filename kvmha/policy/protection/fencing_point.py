@@ -7,19 +7,14 @@ from kvmha.policy.cluster.cluster_snapshot import FENCING, ClusterSnapshot
 from kvmha.policy.drills import drill_gates
 from kvmha.policy.fencing import fencing_levels, fencing_proof, level_proofs
 from kvmha.policy.fencing.level_proofs import FAILED, POWER_CYCLE, PROVEN, REAL_FENCING, UNFINISHED, LevelProof
-from kvmha.policy.protection.records import (
-    BAD,
-    REDUCED,
-    WELL,
-    ProtectionPoint,
-)
 from kvmha.policy.values.formats import format_age, format_list
+from kvmha.problem import BAD, REDUCED, WELL, Problem
 from kvmha.remedy import advise, join
 
 
-def judge_fencing(snapshot: ClusterSnapshot, now: float | None, here: str = "") -> ProtectionPoint:
+def judge_fencing(snapshot: ClusterSnapshot, now: float | None, here: str = "") -> Problem:
     """Say what keeps a node from being fenced, or else how that is proven; the remedy is read on ``here``."""
-    point = ProtectionPoint(name="fencing", level=BAD, said="off: a guest of a lost node may run twice")
+    point = Problem(code="fencing", level=BAD, said="off: a guest of a lost node may run twice")
     if not snapshot.is_fencing_on:
         return point.replace(remedy=fencing_levels.advise_fencing_on(snapshot))
     disabled = [device.name for device in snapshot.resources if device.kind == FENCING and not device.is_wanted]
@@ -63,12 +58,10 @@ def judge_fencing(snapshot: ClusterSnapshot, now: float | None, here: str = "") 
     )
 
 
-def _judge_levels(snapshot: ClusterSnapshot, levels: list[LevelProof], now: float | None, here: str) -> ProtectionPoint:
+def _judge_levels(snapshot: ClusterSnapshot, levels: list[LevelProof], now: float | None, here: str) -> Problem:
     """Say which levels have really stopped their nodes, and how long ago."""
     has_levels = len({proof.target for proof in levels}) < len(levels)
-    point = ProtectionPoint(
-        name="fencing", level=WELL, said=f"{'each level is ' if has_levels else ''}proven on every node"
-    )
+    point = Problem(code="fencing", level=WELL, said=f"{'each level is ' if has_levels else ''}proven on every node")
     unproven = [proof for proof in levels if proof.state != PROVEN]
     if unproven:
         # A first level goes first: the cluster relies on it in the tests of the others.
@@ -143,19 +136,19 @@ def _advise_test(
     )
 
 
-def _judge_trials(snapshot: ClusterSnapshot, now: float | None) -> ProtectionPoint:
+def _judge_trials(snapshot: ClusterSnapshot, now: float | None) -> Problem:
     """Say what trying every path of every device has shown; nothing where there is none to try, or no clock."""
     if not snapshot.fence_paths or now is None:
-        return ProtectionPoint(name="fencing", level=WELL, said="")
+        return Problem(code="fencing", level=WELL, said="")
     judged = fencing_proof.judge_paths(snapshot.fence_paths, snapshot.fence_trials, now=now)
     is_proven, message = fencing_proof.summarize_proofs(judged, now=now)
     if is_proven is not False:
-        return ProtectionPoint(name="fencing", level=WELL if is_proven else REDUCED, said=message)
+        return Problem(code="fencing", level=WELL if is_proven else REDUCED, said=message)
     proven = {proof.path.target for proof in judged if proof.is_proven}
     untried = {proof.path.target for proof in judged if not proof.is_fresh}
     stranded = {proof.path.target for proof in judged} - proven - untried
-    return ProtectionPoint(
-        name="fencing",
+    return Problem(
+        code="fencing",
         level=BAD if stranded else REDUCED,
         said=message,
         remedy=advise("kvmha fence prove", "tests all paths again"),

@@ -9,16 +9,8 @@ from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.guests import run_state
 from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.policy.placement.host_fit import BANNED, UNAVAILABLE
-from kvmha.policy.protection import (
-    BAD,
-    REDUCED,
-    WELL,
-    GuestProtection,
-    ProtectionPoint,
-    ProtectionStatus,
-    list_cluster_guests,
-)
-from kvmha.policy.protection.records import Level
+from kvmha.policy.protection import GuestProtection, ProtectionStatus, list_cluster_guests
+from kvmha.problem import BAD, REDUCED, WELL, Level, Problem
 from kvmha.remedy import advise
 
 POINT = "libvirt"
@@ -41,11 +33,11 @@ def with_answers(status: ProtectionStatus, snapshot: ClusterSnapshot, answers: L
         message = "; ".join(f"{node}: {error}" for node, error in answers.silent.items())
         remedy = advise("systemctl status libvirtd", node=next(iter(answers.silent)))
         remedy += "; if it runs, check the way of migrations"
-        point = ProtectionPoint(name=POINT, level=level, said=message, remedy=remedy)
+        point = Problem(code=POINT, level=level, said=message, remedy=remedy)
         points.append(point.replace(part="libvirt", subjects=tuple(answers.silent)))
     if not points and answers.answered:
         unasked = f"; cannot be asked from here on {', '.join(answers.unasked)}" if answers.unasked else ""
-        points = [ProtectionPoint(name=POINT, level=WELL, said=f"answers on {', '.join(answers.answered)}{unasked}")]
+        points = [Problem(code=POINT, level=WELL, said=f"answers on {', '.join(answers.answered)}{unasked}")]
     return status.replace(points=(*status.points, *points))
 
 
@@ -54,9 +46,7 @@ def _may_be_chosen(cluster: placement.PlacementCluster, guest: str, node: str) -
     return not any(reason.code in (UNAVAILABLE, BANNED) for reason in placement.reasons_against(cluster, guest, node))
 
 
-def _find_mistakes(
-    status: ProtectionStatus, snapshot: ClusterSnapshot, answers: LibvirtAnswers
-) -> Iterator[ProtectionPoint]:
+def _find_mistakes(status: ProtectionStatus, snapshot: ClusterSnapshot, answers: LibvirtAnswers) -> Iterator[Problem]:
     """Yield the guests that run where the cluster does not have them, by any name, and those that are gone."""
     strays = [
         (guest.name, node)
@@ -67,19 +57,17 @@ def _find_mistakes(
     for name, node in strays[:1]:
         message = "; ".join(f"{name} runs on {node}, where the cluster has not started it" for name, node in strays)
         remedy = f"shut {name} down; " + advise("virsh list", "shows its domain", node=node)
-        yield ProtectionPoint(name=POINT, level=BAD, said=message, remedy=remedy, guests=tuple(dict(strays)))
+        yield Problem(code=POINT, level=BAD, said=message, remedy=remedy, guests=tuple(dict(strays)))
     for name in sorted(answers.disk_writers.keys() - set(status.double_runs)):
         writer = answers.disk_writers[name][0]
         remedy = advise(("virsh", "shutdown", writer.domain), node=writer.node, condition=f"before {name} starts,")
-        yield ProtectionPoint(name=POINT, level=BAD, said=f"{name}: {writer.said}", remedy=remedy, guests=(name,))
+        yield Problem(code=POINT, level=BAD, said=f"{name}: {writer.said}", remedy=remedy, guests=(name,))
     gone = [guest for guest in status.guests if guest.run_state == run_state.GONE]
     for guest in gone[:1]:
         remedy = advise(f"kvmha guest stop {guest.name}", condition="unless its monitor finds that:")
         remedy += ", " + advise(f"kvmha guest start {guest.name}", condition="then")
         message = "; ".join(f"{each.name}: {each.remark}" for each in gone)
-        yield ProtectionPoint(
-            name=POINT, level=BAD, said=message, remedy=remedy, guests=tuple(each.name for each in gone)
-        )
+        yield Problem(code=POINT, level=BAD, said=message, remedy=remedy, guests=tuple(each.name for each in gone))
 
 
 def _without_time(guest: GuestProtection, silent: list[str]) -> GuestProtection:

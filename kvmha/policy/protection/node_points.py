@@ -10,20 +10,14 @@ from kvmha.policy.cluster import stopped_resources
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.fencing import survivor
 from kvmha.policy.maintenance import cold_start
-from kvmha.policy.protection.records import (
-    BAD,
-    REDUCED,
-    UNKNOWN,
-    WELL,
-    ProtectionPoint,
-    format_first_three,
-)
+from kvmha.policy.protection.records import format_first_three
 from kvmha.policy.recovery import failover
 from kvmha.policy.recovery.failover import FailureEvent
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, Problem
 from kvmha.remedy import advise, join, with_condition, with_remedy
 
 if TYPE_CHECKING:
-    from kvmha.policy.protection.records import Level
+    from kvmha.problem import Level
 
 
 CLUSTER_SWITCHES = {
@@ -78,15 +72,15 @@ def describe_node(snapshot: ClusterSnapshot, node: Node) -> tuple[str, str]:
     return f"{node.name} is {state}", remedy
 
 
-def judge_nodes(snapshot: ClusterSnapshot) -> ProtectionPoint:
+def judge_nodes(snapshot: ClusterSnapshot) -> Problem:
     """Say which nodes cannot run guests."""
     described = [describe_node(snapshot, node) for node in snapshot.nodes]
     problems = [problem for problem, _ in described if problem]
     remedies = [remedy for _, remedy in described if remedy]
     if not problems:
-        return ProtectionPoint(name="nodes", level=WELL, said=f"{len(snapshot.nodes)} nodes are online")
+        return Problem(code="nodes", level=WELL, said=f"{len(snapshot.nodes)} nodes are online")
     level: Level = BAD if any(node.is_unclean for node in snapshot.nodes) else REDUCED
-    point = ProtectionPoint(name="nodes", level=level, said=", ".join(problems), remedy=join("; ", remedies))
+    point = Problem(code="nodes", level=level, said=", ".join(problems), remedy=join("; ", remedies))
     missing = _awaited_nodes(snapshot)
     if not missing:
         return point
@@ -101,9 +95,9 @@ def _awaited_nodes(snapshot: ClusterSnapshot) -> list[str]:
     return missing if snapshot.is_quorate is False and any(node.is_online for node in snapshot.members) else []
 
 
-def judge_management(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
+def judge_management(snapshot: ClusterSnapshot) -> Iterable[Problem]:
     """Say which running guests the cluster neither watches nor recovers, if any."""
-    point = ProtectionPoint(name="management", level=BAD, said="")
+    point = Problem(code="management", level=BAD, said="")
     owner = snapshot.properties.get(RESTART_MARK)
     if owner and snapshot.is_property_true("maintenance-mode"):
         yield point.replace(
@@ -133,7 +127,7 @@ def judge_management(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
         )
 
 
-def judge_quorum(snapshot: ClusterSnapshot) -> ProtectionPoint:
+def judge_quorum(snapshot: ClusterSnapshot) -> Problem:
     """Say whether the cluster has quorum, and by what margin."""
     point = _judge_votes(snapshot)
     if point.level == WELL or _awaited_nodes(snapshot):
@@ -141,38 +135,32 @@ def judge_quorum(snapshot: ClusterSnapshot) -> ProtectionPoint:
     return point.replace(remedy=advise("kvmha quorum", "shows which nodes are needed"))
 
 
-def _judge_votes(snapshot: ClusterSnapshot) -> ProtectionPoint:
+def _judge_votes(snapshot: ClusterSnapshot) -> Problem:
     if snapshot.is_quorate is False:
-        return ProtectionPoint(name="quorum", level=BAD, said="no quorum: nothing is started or fenced")
+        return Problem(code="quorum", level=BAD, said="no quorum: nothing is started or fenced")
     settings, is_assumed = failover.quorum_settings(snapshot)
     online = [node.name for node in snapshot.members if node.is_online]
     is_mute = snapshot.is_device_alive is False
     judgement = quorum.judge_split(settings, [online], device_alive=not is_mute)
     verdict = judgement.parts[0]
     if is_assumed or snapshot.is_quorate is None:
-        return ProtectionPoint(
-            name="quorum", level=UNKNOWN, said="no corosync.conf found: the margin of votes is not known"
-        )
+        return Problem(code="quorum", level=UNKNOWN, said="no corosync.conf found: the margin of votes is not known")
     if not verdict.part.is_quorate:
-        return ProtectionPoint(
-            name="quorum", level=REDUCED, said=f"the cluster has quorum; by corosync.conf, {verdict.said[0]}"
+        return Problem(
+            code="quorum", level=REDUCED, said=f"the cluster has quorum; by corosync.conf, {verdict.said[0]}"
         )
     if is_mute:
-        return ProtectionPoint(
-            name="quorum", level=REDUCED, said="; ".join(("the quorum device does not vote", *verdict.said))
-        )
+        return Problem(code="quorum", level=REDUCED, said="; ".join(("the quorum device does not vote", *verdict.said)))
     votes = f"{verdict.part.votes} of {verdict.part.expected} votes"
     # The last one of a pair has nobody to lose.
     if verdict.spare:
         margin = f"; {verdict.spare} more may be lost"
-        return ProtectionPoint(
-            name="quorum", level=WELL, said=verdict.said[0] + margin, summary=f"it has {votes}{margin}"
-        )
+        return Problem(code="quorum", level=WELL, said=verdict.said[0] + margin, summary=f"it has {votes}{margin}")
     level: Level = REDUCED if len(online) < len(settings.voters) or verdict.fatal else WELL
-    return ProtectionPoint(name="quorum", level=level, said="; ".join(verdict.said))
+    return Problem(code="quorum", level=level, said="; ".join(verdict.said))
 
 
-def judge_split(snapshot: ClusterSnapshot, *, has_timer: bool = False) -> Iterable[ProtectionPoint]:
+def judge_split(snapshot: ClusterSnapshot, *, has_timer: bool = False) -> Iterable[Problem]:
     """Say of a pair which node a split would leave, and whether it is the one to keep.
 
     ``has_timer`` tells that kvmha-survivor.timer sets the delay, so that no person has to.
@@ -190,14 +178,14 @@ def judge_split(snapshot: ClusterSnapshot, *, has_timer: bool = False) -> Iterab
     why = f"{wish} ({choice.reasons[0]})"
     if decided.act == survivor.KEEP or (decided.act == survivor.CHANGE and has_timer):
         ending = ", and will" if decided.act == survivor.KEEP else "; its delay is about to be set"
-        yield ProtectionPoint(name="split", level=WELL, said=why + ending, summary=wish + ending)
+        yield Problem(code="split", level=WELL, said=why + ending, summary=wish + ending)
         return
     outlook = failover.predict_failover(snapshot, FailureEvent(cut=(choice.node,)))
     outcome = "it is left to chance" if "chance" in outlook.race else f"{' '.join(outlook.acting) or 'no node'} will"
     if outlook.acting == (choice.node,) and "chance" not in outlook.race:
         is_close = survivor.head_start_seconds(snapshot, choice.node, choice.rival) < 0
         outcome = "will by so little that both may go down" if is_close else "will"
-    point = ProtectionPoint(name="split", level=REDUCED, said=f"{why}, and {outcome}")
+    point = Problem(code="split", level=REDUCED, said=f"{why}, and {outcome}")
     if decided.act == survivor.REFUSE:
         yield point.replace(said=f"{point.said}; {decided.said}")
         return
@@ -205,7 +193,7 @@ def judge_split(snapshot: ClusterSnapshot, *, has_timer: bool = False) -> Iterab
     yield point.replace(remedy=advise("kvmha survivor --apply", "corrects the delay", condition=condition))
 
 
-def _judge_split_by_device(snapshot: ClusterSnapshot, *, has_timer: bool) -> Iterable[ProtectionPoint]:
+def _judge_split_by_device(snapshot: ClusterSnapshot, *, has_timer: bool) -> Iterable[Problem]:
     """Say whether the quorum device would vote for the node with the only current data, if the pair has such a one."""
     holder = failover.find_data_holder(snapshot)
     if not holder or [node.is_online for node in snapshot.members] != [True, True]:
@@ -214,12 +202,12 @@ def _judge_split_by_device(snapshot: ClusterSnapshot, *, has_timer: bool) -> Ite
     why = f"{wish} ({survivor.CRITERIA[0]})"
     is_asked = bool(failover.find_favoured_node(snapshot))
     if is_asked and has_timer:
-        yield ProtectionPoint(name="split", level=WELL, said=f"{why}, and will", summary=f"{wish}, and will")
+        yield Problem(code="split", level=WELL, said=f"{why}, and will", summary=f"{wish}, and will")
     elif is_asked:
         said = f"{why}, which needs {survivor.TIMER} on both nodes"
         remedy = advise(f"systemctl enable --now {survivor.TIMER}", "starts it")
-        yield ProtectionPoint(name="split", level=REDUCED, said=said, remedy=remedy)
+        yield Problem(code="split", level=REDUCED, said=said, remedy=remedy)
     else:
         said = f"{why}, and the quorum device ignores data"
         remedy = advise("kvmha cluster setup cluster.yaml", "changes that, with the algorithm ffsplit")
-        yield ProtectionPoint(name="split", level=REDUCED, said=said, remedy=remedy)
+        yield Problem(code="split", level=REDUCED, said=said, remedy=remedy)

@@ -1,12 +1,13 @@
-"""The levels of protection, a point of it, and the protection of a guest and of the cluster."""
+"""The protection of a guest and of the cluster, and the causes of its problems."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Literal
 
 from kvmha.policy.guests import run_state
 from kvmha.policy.guests.run_state import RunState
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, Level, Part, Problem
 from kvmha.record import Record
 from kvmha.remedy import Remedy, remedies_of
 
@@ -15,53 +16,13 @@ if TYPE_CHECKING:
     from kvmha.policy.sites.site_status import SiteStatus
 
 
-Level = Literal["well", "reduced", "bad", "unknown"]
-WELL: Final = "well"
-REDUCED: Final = "reduced"
-BAD: Final = "bad"
-UNKNOWN: Final = "unknown"
-
-Part = Literal[
-    "host", "disk", "link", "pool", "file system", "fence device", "libvirt", "clock", "certificate", "guest"
-]
-"""What can be broken. An earlier one may explain a later one."""
+ProtectionPoint = Problem
+"""Goes when its last user has: write ``kvmha.problem.Problem(code=...)``."""
 
 ROOM = "room"
 
 NOT_BACK = "it would not come back"
 NOT_PROTECTED = "not protected"
-
-
-class ProtectionPoint(Record):
-    """One thing that protection consists of."""
-
-    name: str
-    level: Level
-    said: str
-    remedy: str = ""
-    """What to do, or which command tells more; empty if all is well, or if the sentence says it itself."""
-    guests: tuple[str, ...] = ()
-    """The guests that its problem or its note is about."""
-    summary: str = ""
-    """Of a point that is well, the main thing, for a line that is too short for ``said``."""
-    part: Part | Literal[""] = ""
-    """What is broken, if the point itself names that."""
-    subjects: tuple[str, ...] = ()
-    """The nodes, pools, devices or DRBD resources that it is about, as far as a diagnosis needs them."""
-    is_explained: bool = False
-    """All that it says is among the causes, or follows from them."""
-
-    _json_properties = ("remedies",)
-
-    @property
-    def remedies(self) -> tuple[Remedy, ...]:
-        """The commands that ``remedy`` advises, and then those of ``said``."""
-        return remedies_of(self.remedy, self.said)
-
-    @property
-    def title(self) -> str:
-        """The name that people read; programs keep the name ``room``."""
-        return "capacity" if self.name == ROOM else self.name
 
 
 class Cause(Record):
@@ -145,7 +106,7 @@ class NodeLoss(Record):
 class ProtectionStatus(Record):
     """The protection of the cluster: all points, and all guests."""
 
-    points: tuple[ProtectionPoint, ...]
+    points: tuple[Problem, ...]
     guests: tuple[GuestProtection, ...]
     pools: tuple[PoolState, ...] = ()
     """The numbers behind the points of the pools."""
@@ -164,13 +125,13 @@ class ProtectionStatus(Record):
         levels = {point.level for point in self.points}
         return BAD if BAD in levels else REDUCED if levels & {REDUCED, UNKNOWN} else WELL
 
-    def with_point(self, point: ProtectionPoint | None) -> ProtectionStatus:
+    def with_point(self, point: Problem | None) -> ProtectionStatus:
         """Return the same with one point in the place of its namesake."""
         if point is None:
             return self
-        return self.replace(points=tuple(point if old.name == point.name else old for old in self.points))
+        return self.replace(points=tuple(point if old.code == point.code else old for old in self.points))
 
-    def with_more(self, *points: ProtectionPoint) -> ProtectionStatus:
+    def with_more(self, *points: Problem) -> ProtectionStatus:
         """Return the same with further points at the end."""
         return self.replace(points=(*self.points, *points))
 

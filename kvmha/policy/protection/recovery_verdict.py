@@ -8,16 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from kvmha.policy.protection import (
-    BAD,
-    NOT_BACK,
-    ROOM,
-    UNKNOWN,
-    WELL,
-    GuestProtection,
-    ProtectionPoint,
-    ProtectionStatus,
-)
+from kvmha.policy.protection import NOT_BACK, ROOM, GuestProtection, ProtectionStatus
+from kvmha.problem import BAD, UNKNOWN, WELL, Problem
 from kvmha.remedy import advise, join, with_remedy
 
 RECOVERY = "recovery"
@@ -40,14 +32,14 @@ def with_losses(status: ProtectionStatus, left_down: Mapping[str, Mapping[str, s
     ]
     if problems and _has_room(status):
         guests = tuple(name for names in surprises.values() for name in names)
-        return status.with_point(ProtectionPoint(name=ROOM, level=BAD, said=join("; ", problems), guests=guests))
+        return status.with_point(Problem(code=ROOM, level=BAD, said=join("; ", problems), guests=guests))
     # One that is on its way has no node yet whose loss could be asked about.
     exposed = [guest for guest in status.guests if guest.state == "running" and guest.usual_s is None and guest.said]
     if not exposed or any(point.level == BAD for point in status.points):
         return status
     message = "; ".join(f"{guest.name}: {guest.said}" for guest in exposed[:MOST_NAMED])
-    point = ProtectionPoint(
-        name=RECOVERY,
+    point = Problem(
+        code=RECOVERY,
         level=BAD if any(guest.said.startswith(NOT_BACK) for guest in exposed) else UNKNOWN,
         said=message + (" ..." if len(exposed) > MOST_NAMED else ""),
         remedy=advise(f"kvmha whatif kill {exposed[0].nodes[0]}", "shows what would happen"),
@@ -64,12 +56,12 @@ def without_scheduler(status: ProtectionStatus, reason: str) -> ProtectionStatus
         for each in status.guests
     )
     message = f"enough by the guests' sizes, but Pacemaker's scheduler does not answer: {reason}"
-    point = ProtectionPoint(name=ROOM, level=UNKNOWN, said=message) if _has_room(status) else None
+    point = Problem(code=ROOM, level=UNKNOWN, said=message) if _has_room(status) else None
     return status.replace(guests=tuple(guests)).with_point(point)
 
 
 def _has_room(status: ProtectionStatus) -> bool:
-    return any(point.name == ROOM and point.level == WELL for point in status.points)
+    return any(point.code == ROOM and point.level == WELL for point in status.points)
 
 
 def _with_loss(guest: GuestProtection, left_down: Mapping[str, Mapping[str, str]]) -> GuestProtection:

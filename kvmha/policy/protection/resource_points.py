@@ -15,32 +15,23 @@ from kvmha.policy.guests.guest_state import HANGS, PAUSED_ON_PURPOSE, STUCK
 from kvmha.policy.guests.run_state import ClusterGuest, LibvirtAnswers
 from kvmha.policy.placement.node_attributes import has_unchecked_pages
 from kvmha.policy.protection.guests import as_watched
-from kvmha.policy.protection.records import (
-    BAD,
-    REDUCED,
-    ROOM,
-    UNKNOWN,
-    WELL,
-    ProtectionPoint,
-    format_first_three,
-)
+from kvmha.policy.protection.records import ROOM, format_first_three
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, Problem
 from kvmha.remedy import advise, join, with_remedy
 
 if TYPE_CHECKING:
-    from kvmha.policy.protection.records import Level
+    from kvmha.problem import Level
 
 
 ENDED_BY_RESUME = (PAUSED_ON_PURPOSE, "paused after a revert to a snapshot", "suspended by the guest itself")
 
 
-def judge_room(snapshot: ClusterSnapshot, losses: int) -> ProtectionPoint:
+def judge_room(snapshot: ClusterSnapshot, losses: int) -> Problem:
     """Say whether all guests have room after the loss of so many nodes."""
     short = placement.find_shortages(snapshot)
     if short:
         guests = tuple(short[0].guests)
-        return ProtectionPoint(
-            name=ROOM, level=BAD, said=short[0].said, remedy=_advise_move(snapshot, guests), guests=guests
-        )
+        return Problem(code=ROOM, level=BAD, said=short[0].said, remedy=_advise_move(snapshot, guests), guests=guests)
     plans = placement.n_plus_one(snapshot, losses)
     levels: dict[bool | None, Level] = {True: WELL, False: BAD, None: UNKNOWN}
     level = levels[plans.holds]
@@ -50,8 +41,8 @@ def judge_room(snapshot: ClusterSnapshot, losses: int) -> ProtectionPoint:
     # Whether the nodes have the guests' networks, storage and processors is in their reports, and in the point check.
     if level == WELL and has_unchecked_pages(snapshot):
         message = f"{plans.said}; huge pages are not counted without hosts.hugepages in cluster.yaml"
-        return ProtectionPoint(name=ROOM, level=WELL, said=message, summary="enough, but huge pages are not counted")
-    return ProtectionPoint(name=ROOM, level=level, said=plans.said, remedy=remedy, guests=stranded)
+        return Problem(code=ROOM, level=WELL, said=message, summary="enough, but huge pages are not counted")
+    return Problem(code=ROOM, level=level, said=plans.said, remedy=remedy, guests=stranded)
 
 
 def _advise_move(snapshot: ClusterSnapshot, names: Sequence[str]) -> str:
@@ -70,7 +61,7 @@ def _select_guests(snapshot: ClusterSnapshot, resources: Iterable[str]) -> tuple
     return tuple(guest.name for guest in snapshot.guests if guest.name in names)
 
 
-def judge_apart(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
+def judge_apart(snapshot: ClusterSnapshot) -> Iterable[Problem]:
     """Say which guests share a node although they are to be apart, and another node is free for one of them."""
     apart = {
         (pairing.resource, pairing.with_resource) for pairing in snapshot.pairings if -INFINITY < pairing.score < 0
@@ -96,12 +87,10 @@ def judge_apart(snapshot: ClusterSnapshot) -> Iterable[ProtectionPoint]:
             problems.append(with_remedy(problem, remedy))
             names += [guest.name, beside[0]]
     if problems:
-        yield ProtectionPoint(
-            name="apart", level=REDUCED, said=join("; ", problems), guests=_select_guests(snapshot, names)
-        )
+        yield Problem(code="apart", level=REDUCED, said=join("; ", problems), guests=_select_guests(snapshot, names))
 
 
-def judge_constraints(snapshot: ClusterSnapshot, now: float | None) -> Iterable[ProtectionPoint]:
+def judge_constraints(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Problem]:
     """Say what kvmha has set for a time, if anything; the hold of a shutdown has a point of its own."""
     own = [each for each in snapshot.own_constraints if each.kind != holds.SHUTDOWN]
     own.sort(key=lambda each: each.is_over(now))
@@ -110,7 +99,7 @@ def judge_constraints(snapshot: ClusterSnapshot, now: float | None) -> Iterable[
         if len(own) > 3:
             message += " ..."
         guests = _select_guests(snapshot, (each.resource for each in own))
-        point = ProtectionPoint(name="constraints", level=WELL, said=message, guests=guests)
+        point = Problem(code="constraints", level=WELL, said=message, guests=guests)
         yield (
             point.replace(summary=f"{len(own)} left over, with no effect")
             if own[0].is_over(now)
@@ -118,12 +107,12 @@ def judge_constraints(snapshot: ClusterSnapshot, now: float | None) -> Iterable[
         )
 
 
-def judge_resources(snapshot: ClusterSnapshot, down: tuple[StoppedResource, ...]) -> Iterable[ProtectionPoint]:
+def judge_resources(snapshot: ClusterSnapshot, down: tuple[StoppedResource, ...]) -> Iterable[Problem]:
     """Say what should run and does not, if anything; where all starts are delayed, the cause has the remedy."""
     if not down:
         return
     guests = _select_guests(snapshot, (resource.name for resource in down))
-    point = ProtectionPoint(name="resources", level=WELL, said="; ".join(map(str, down)), guests=guests)
+    point = Problem(code="resources", level=WELL, said="; ".join(map(str, down)), guests=guests)
     staying = [resource for resource in down if resource.code != stopped_resources.STARTING]
     if not staying:
         yield point.replace(summary=f"about to start: {format_first_three([resource.name for resource in down])}")
@@ -211,7 +200,7 @@ def _list_second_copies(guest: ClusterGuest, answers: LibvirtAnswers) -> list[tu
     return strays + [(writer.domain, writer.node) for writer in answers.disk_writers.get(guest.name, ())]
 
 
-def judge_actions(snapshot: ClusterSnapshot, twice: Sequence[ClusterGuest], answers: LibvirtAnswers) -> ProtectionPoint:
+def judge_actions(snapshot: ClusterSnapshot, twice: Sequence[ClusterGuest], answers: LibvirtAnswers) -> Problem:
     """Say what runs twice, is blocked, has failed or is under way. A start, a stop and a pause are no faults."""
     failures = [failure for failure in snapshot.failures if not failure.is_pause]
     failures.sort(key=lambda failure: failure.rc in DEGRADED)
@@ -228,8 +217,8 @@ def judge_actions(snapshot: ClusterSnapshot, twice: Sequence[ClusterGuest], answ
     parts = [_describe_double_run(guest, answers) for guest in twice]
     parts += [f"{len(items)} {kind}: {format_first_three(items)}" for kind, items in kinds.items() if items]
     broken = [*(guest.name for guest in twice), *stuck, *(failure.resource for failure in failures)]
-    point = ProtectionPoint(
-        name="actions",
+    point = Problem(
+        code="actions",
         level=WELL,
         said="; ".join(parts) or "nothing failed, nothing is under way",
         guests=_select_guests(snapshot, (*broken, *(resource.name for resource in busy))),

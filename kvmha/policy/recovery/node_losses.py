@@ -9,8 +9,8 @@ from collections.abc import Mapping
 
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
 from kvmha.policy.fencing import level_tests
-from kvmha.policy.protection import BAD, REDUCED
 from kvmha.policy.protection.records import NodeLoss, format_first_three
+from kvmha.problem import BAD, REDUCED
 
 RECENT_S = 24 * 3600.0
 """For so long a fencing is news: who comes in the morning learns of the night's."""

@@ -8,11 +8,10 @@ from __future__ import annotations
 
 from kvmha.policy import placement
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.protection import REDUCED, UNKNOWN, WELL, ProtectionPoint
-from kvmha.policy.protection.records import Level
 from kvmha.policy.recovery import failover, server_rooms
 from kvmha.policy.recovery.server_rooms import ServerRooms
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import REDUCED, UNKNOWN, WELL, Level, Problem
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
 
@@ -40,7 +39,7 @@ def judge_losses(snapshot: ClusterSnapshot) -> tuple[ServerRoomLoss, ...]:
     return tuple(_judge_loss(snapshot, cluster, rooms, room) for room in rooms.nodes)
 
 
-def make_points(snapshot: ClusterSnapshot) -> tuple[ProtectionPoint, ...]:
+def make_points(snapshot: ClusterSnapshot) -> tuple[Problem, ...]:
     """Return the line of ``kvmha status``, if the nodes name their server rooms."""
     losses = judge_losses(snapshot)
     if not losses:
@@ -52,7 +51,7 @@ def make_points(snapshot: ClusterSnapshot) -> tuple[ProtectionPoint, ...]:
     if all(loss.is_by_design for loss in losses):
         faults = list(losses)
     level: Level = WELL if not faults else UNKNOWN if all(loss.is_survived is None for loss in faults) else REDUCED
-    point = ProtectionPoint(name="server rooms", level=level, said=said)
+    point = Problem(code="server rooms", level=level, said=said)
     if faults:
         return (point.replace(remedy=faults[0].remedy),)
     needed = format_list((loss.server_room for loss in losses if not loss.is_survived), "or")

@@ -9,14 +9,13 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
 from kvmha.policy.backups import backup_plan, backup_records, backup_upkeep, disk_stamps
-from kvmha.policy.protection import BAD, REDUCED, WELL, ProtectionPoint
-from kvmha.policy.protection.records import Level
 from kvmha.policy.sites import site, site_switch
 from kvmha.policy.sites.site import REPLICA, RETURNING, TAKEN, TAKING, Rehearsal, format_loss, format_rate
 from kvmha.policy.sites.site_switch import Absence, Watch
 from kvmha.policy.values import units
 from kvmha.policy.values.formats import format_age, format_count
 from kvmha.policy.values.units import DAY_S
+from kvmha.problem import BAD, REDUCED, WELL, Level, Problem
 from kvmha.record import Record
 from kvmha.remedy import advise, join, with_condition, with_remedy
 
@@ -449,7 +448,7 @@ def format_answer(status: SiteStatus) -> str:
     return "" if status.answer_age_s is None else f"{status.standby} last answered {format_age(status.answer_age_s)}"
 
 
-def make_point(status: SiteStatus) -> ProtectionPoint:
+def make_point(status: SiteStatus) -> Problem:
     """Return the line of ``kvmha status``."""
     worst_first = sorted(status.replicas, key=lambda replica: (replica.guest not in status.twice, replica.level != BAD))
     named = [f"{each.guest}: " + each.problems[0] for each in worst_first if each.problems]
@@ -458,14 +457,14 @@ def make_point(status: SiteStatus) -> ProtectionPoint:
         said = join("; ", problems[:MOST_NAMED]) + (" ..." if len(problems) > MOST_NAMED else "")
         guests = tuple(dict.fromkeys((*status.twice, *(each.guest for each in worst_first if each.problems))))
         remedy = advise("kvmha site status")
-        return ProtectionPoint(name=POINT, level=status.level, said=said, remedy=remedy, guests=guests)
+        return Problem(code=POINT, level=status.level, said=said, remedy=remedy, guests=guests)
     if status.standby:
         away = f"away at {status.standby}: {', '.join(status.away)}" if status.away else "no guest is away"
         more = (
             "" if status.away else advise("kvmha site status", "shows the site replicas", place=f"at {status.standby}")
         )
         said = join("; ", filter(None, (away, more, format_answer(status))))
-        return ProtectionPoint(name=POINT, level=WELL, said=said, summary=away)
+        return Problem(code=POINT, level=WELL, said=said, summary=away)
     kept_up = [replica for replica in status.replicas if replica.is_kept_up]
     parts = [f"{format_count(len(kept_up), 'replica')} of {status.of}"]
     if kept_up:
@@ -477,4 +476,4 @@ def make_point(status: SiteStatus) -> ProtectionPoint:
     here = [replica.guest for replica in status.replicas if replica.state == TAKEN]
     parts += [f"taken over: {', '.join(here)}"] if here else []
     summary = "; ".join((parts[0], parts[-1]) if here else parts[:2])
-    return ProtectionPoint(name=POINT, level=WELL, said="; ".join(parts), summary=summary)
+    return Problem(code=POINT, level=WELL, said="; ".join(parts), summary=summary)

@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from kvmha.cli.monitoring.remedy_commands import add_commands, list_commands
-from kvmha.policy.protection import NODE_REMEDIES, ProtectionPoint
+from kvmha.policy.protection import NODE_REMEDIES
+from kvmha.problem import Problem
 from kvmha.record import plain
 from kvmha.remedy import advise, advise_step
 
@@ -48,7 +49,7 @@ def test_of_one_command_for_two_nodes_only_that_of_this_node_is_offered():
 def test_both_texts_of_a_point_have_commands_and_confirm_is_explained():
     said = "n2 is lost: see " + advise("kvmha quorum")
     remedy = advise("kvmha cluster start --without n2")
-    point = plain(ProtectionPoint(name="nodes", level="bad", said=said, remedy=remedy))
+    point = plain(Problem(code="nodes", level="bad", said=said, remedy=remedy))
     add_commands({"points": [point]}, "n1")
     quorum, start = point["commands"]
     assert (quorum["key"], quorum["confirm"], start["key"]) == ("said", "", "remedy")

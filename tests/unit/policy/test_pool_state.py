@@ -8,9 +8,10 @@ import re
 import pytest
 
 from kvmha.policy.disks import pool_state
-from kvmha.policy.disks.pool_state import PoolFill, PoolProblem, PoolSample, describe_pool, judge_pool
+from kvmha.policy.disks.pool_state import PoolFill, PoolSample, describe_pool, judge_pool
 from kvmha.policy.disks.pools import FULL_PERCENT, PoolDisk, PoolUse
 from kvmha.policy.values.units import DAY_S
+from kvmha.problem import Problem
 from kvmha.record import plain
 from kvmha.remedy import advise
 from kvmha.store.decoding import from_plain
@@ -28,7 +29,7 @@ def sample(*fills, at=NOW, **more):
     return PoolSample(name="fast", kind="drbd", place="vg0/pool", at=at, fills=fills, **more)
 
 
-HANGS = (PoolProblem(level="unknown", said="n1: no answer"),)
+HANGS = (Problem(level="unknown", said="n1: no answer"),)
 
 
 @pytest.mark.parametrize(
@@ -90,6 +91,6 @@ def test_the_alert_rules_have_the_limits_of_the_status(checkout):
 
 
 def test_a_stored_problem_keeps_its_commands():
-    problem = PoolProblem(level="reduced", said="n2 has no replica", remedy=advise("kvmha pool repair n2"))
-    (remedy,) = from_plain(PoolProblem, json.loads(json.dumps(plain(problem)))).remedies
+    problem = Problem(level="reduced", said="n2 has no replica", remedy=advise("kvmha pool repair n2"))
+    (remedy,) = from_plain(Problem, json.loads(json.dumps(plain(problem)))).remedies
     assert remedy.words == ("kvmha", "pool", "repair", "n2")

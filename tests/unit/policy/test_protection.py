@@ -22,7 +22,7 @@ from kvmha.policy.cluster.cluster_snapshot import (
     Resource,
 )
 from kvmha.policy.fencing import fencing_proof
-from kvmha.policy.protection import BAD, REDUCED, UNKNOWN, WELL
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL
 
 NOW = 1_800_000_000.0
 PATHS = tuple(

@@ -15,7 +15,7 @@ from kvmha.policy.cluster.cluster_snapshot import (
     LocationScore,
     Resource,
 )
-from kvmha.policy.protection import BAD, REDUCED, WELL
+from kvmha.problem import BAD, REDUCED, WELL
 from tests.unit.policy.test_protection import FENCES, NODES, NOW, WEB1, WHOLE
 
 OFF = WEB1.replace(nodes=())

@@ -25,8 +25,8 @@ from kvmha.features.update import report_page as update_page
 from kvmha.policy.backups.backup_records import ANSWERS, ProofRecord
 from kvmha.policy.cluster.action_times import PlanMoment
 from kvmha.policy.maintenance.package_updates import PackageUpdate
-from kvmha.policy.protection import BAD, ProtectionPoint
 from kvmha.policy.timing import exact_time
+from kvmha.problem import BAD, Problem
 from tests.fakes import FakeHost
 from tests.unit.actions.status.test_status_page import OUTAGE, content
 from tests.unit.cli.test_site_status import machine
@@ -95,7 +95,7 @@ def render_incident(text):
         phases={"detection": 1.0, "boot": 9.0},
         savings=(text,),
         level=BAD,
-        points=(ProtectionPoint(name="fencing", level=BAD, said=text, remedy=text),),
+        points=(Problem(code="fencing", level=BAD, said=text, remedy=text),),
         notes=(text,),
     )
     return incident_page.render_html(incident)
