@@ -13,9 +13,11 @@ from kvmha.ocf.spec import Action, Param, parse_params
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from typing import Any, NoReturn
+    from typing import Any, NoReturn, TypeVar
 
     from kvmha.ocf.report import Report
+
+    T = TypeVar("T")
 
 DEFAULT_TIMEOUT = 20.0
 """Timeout of an action, in seconds, where neither Pacemaker nor the table gives one: Pacemaker's own default."""
@@ -63,6 +65,10 @@ class Agent:
     def time_left(self, reserve: float = 0.0) -> float:
         """Return the seconds that are left of this action, less a reserve for what comes after; never negative."""
         return max(self.deadline - self.host.now() - reserve, 0.0)
+
+    def use_disk(self, what: str, call: Callable[[], T]) -> T:
+        """Make a call that needs a disk, in half of the time that is left. Raises CommandTimeout."""
+        return self.host.call_with_timeout(call, what=what, timeout=self.time_left() / 2)
 
     def degraded(self, reason: str) -> int:
         """Return DEGRADED, and give the reason: the service runs, but something below it is reduced."""

@@ -55,8 +55,11 @@ def read_places(host: Host, xml: str) -> dict[str, str]:
 
 
 def read_places_within(host: Host, xml: str, timeout: float) -> dict[str, str]:
-    """Return what read_places does; if the storage does not answer in time, what find_places does."""
-    places = find_places(host, xml)
+    """Return what read_places does; if the storage does not answer in time, what find_places does.
+
+    Raises CommandTimeout if not even the node's own folders answer.
+    """
+    places = host.call_with_timeout(lambda: find_places(host, xml), what="storage", timeout=timeout)
     if SHARED not in places.values():
         return places
     try:

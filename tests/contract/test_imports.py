@@ -174,6 +174,7 @@ def test_the_monitor_of_a_replica_loads_nothing_heavy(checkout, tmp_path):
         f"kvmha.host.PATH = ({str(tmp_path / 'bin')!r}, *kvmha.host.PATH)\n"
         f"kvmha.ocf.state_file.FOLDER = {str(tmp_path / 'run')!r}\n"
         f"kvmha.resources.drbd.peer_data_store.FOLDER = {str(tmp_path / 'kept')!r}\n"
+        "kvmha.resources.drbd.replica_state.LASTING_FOLDERS += (kvmha.resources.drbd.peer_data_store.FOLDER,)\n"
         f"kvmha.resources.drbd.lasting_file.CACHE = {str(tmp_path / 'cache')!r}\n"
         f"kvmha.resources.drbd.lasting_file.LOCKS = {str(tmp_path / 'locks')!r}\n"
         f"kvmha.tools.drbd.LOADED = {str(program)!r}\n"

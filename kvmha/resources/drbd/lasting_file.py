@@ -13,11 +13,16 @@ from __future__ import annotations
 
 import errno
 
+from kvmha.host import CommandTimeout
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from typing import TypeVar
 
     from kvmha.host import Host
+
+    T = TypeVar("T")
 
 SPARES = "/run/kvmha/drbd-spare"
 """The path of the file itself follows."""
@@ -43,7 +48,10 @@ def exists(host: Host, path: str) -> bool:
     if host.may_exist(SPARES + path):
         return True
     state, _ = _read_cache(host, path)
-    return state != ABSENT if state else host.may_exist(path)
+    try:
+        return state != ABSENT if state else _use_disk(host, path, lambda: host.may_exist(path))
+    except TimeoutError:
+        return True
 
 
 def read(host: Host, path: str) -> str:
@@ -54,7 +62,7 @@ def read(host: Host, path: str) -> str:
     state, text = _read_cache(host, path)
     if state == UNANSWERED:
         raise TimeoutError(errno.ETIMEDOUT, "its disk does not answer", path)
-    return text if state else _read_existing(host, path) or ""
+    return text if state else _use_disk(host, path, lambda: _read_existing(host, path)) or ""
 
 
 def load(host: Host, path: str, *, wait_s: float, rereads: bool) -> None:
@@ -142,6 +150,14 @@ def _save(host: Host, path: str) -> None:
                 host.remove(SPARES + path)
         finally:
             host.unlock(lock)
+
+
+def _use_disk(host: Host, path: str, use: Callable[[], T]) -> T:
+    """Return an answer about a file that is not cached, as when /run is full. Raises OSError."""
+    try:
+        return host.call_with_timeout(use, what=path, timeout=WAIT_S)
+    except CommandTimeout:
+        raise TimeoutError(errno.ETIMEDOUT, "its disk does not answer", path) from None
 
 
 def _read_existing(host: Host, path: str) -> str | None:

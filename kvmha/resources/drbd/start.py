@@ -18,6 +18,7 @@ from kvmha.resources.drbd import (
     validation,
 )
 from kvmha.storage import left_disks
+from kvmha.store.files import LEFT_DISKS
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands, configuration
 from kvmha.tools.linux import run_space
@@ -49,7 +50,7 @@ def start_replica(agent: Agent) -> int:
     if not was_up:
         before_resync.correct_account(agent, resource)
         # Before the connection, by which the peer may get a current replica of a disk that its guest has left.
-        left_disks.publish(agent.host)
+        agent.use_disk(LEFT_DISKS.path, lambda: left_disks.publish(agent.host))
     kept_apart = before_resync.peers_to_keep_apart(agent, resource)
     if not kept_apart:
         _run_drbdadm(agent, resource, commands.adjust_argv(resource, agent.param("drbdconf")))

@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.definition import Definition
 
+DISK = "the disk of its UEFI variables and TPM"
+
 STOP_LIMIT = 30.0
 """Seconds for the last copy, at the stop."""
 
@@ -33,7 +35,7 @@ def put_in_place(agent: VirtualDomain, definition: Definition) -> None:
     """Give libvirt the guest's newest state. Raises OcfError if it has one that this node cannot get."""
     guest = definition.guest
     # Without a UUID it is another machine at each start.
-    files = paths.find_local_paths(agent.host, definition.xml) if guest.uuid else {}
+    files = _find_local_paths(agent, definition.xml) if guest.uuid else {}
     if not files:
         return
     from kvmha.firmware.state import FirmwareError
@@ -50,16 +52,14 @@ def put_in_place(agent: VirtualDomain, definition: Definition) -> None:
         from kvmha import alert
 
         alert.send(agent.host, alert.Alert(kind="firmware-old", subject=guest.name, sentence=text), seconds=5.0)
-    elif not all(map(agent.host.exists, files.values())):
-        new = paths.describe(name for name, path in files.items() if not agent.host.exists(path))
-        agent.report.log(f"{guest.name}: starts with new {new}: no node has any")
+    elif new := agent.use_disk(DISK, lambda: [name for name, path in files.items() if not agent.host.exists(path)]):
+        agent.report.log(f"{guest.name}: starts with new {paths.describe(new)}: no node has any")
 
 
 def trust(agent: VirtualDomain, guest: GuestIdentity) -> None:
     """Note that the guest which runs here now has its own state, and where that is."""
-    files = _find_running_paths(agent, guest)
-    if files:
-        with contextlib.suppress(OSError):
+    with contextlib.suppress(CommandError, OSError):
+        if files := _find_running_paths(agent, guest):
             state_file.write(agent.host, STATE_FILE, agent.env.instance, {**_as_state(files), "trusted": "1"})
 
 
@@ -72,7 +72,7 @@ def copy_at_stop(agent: VirtualDomain, uuid: str) -> None:
         limit = min(STOP_LIMIT, agent.time_left() / 2)
         deadline = agent.host.now() + limit
         stamp = agent.host.call_with_timeout(
-            lambda: read_stamp(agent.host, files.values()), what="its disk", timeout=limit / 2
+            lambda: read_stamp(agent.host, files.values()), what=DISK, timeout=limit / 2
         )
         if files and uuid and stamp != state.get("copied"):
             firmware = _firmware(agent, uuid, files, lambda: max(deadline - agent.host.now(), 0.0))
@@ -120,7 +120,11 @@ def _find_running_paths(agent: VirtualDomain, guest: GuestIdentity) -> dict[str,
     status_xml = qemu_process.read_status_xml(agent.host, guest)
     xml = qemu_process.parse_definition(status_xml) if qemu_process.may_have_firmware(status_xml) else ""
     defined = agent.guest_by_parameters() if xml and agent.param("config") else None
-    return paths.find_local_paths(agent.host, xml) if xml and (defined is None or defined.uuid) else {}
+    return _find_local_paths(agent, xml) if xml and (defined is None or defined.uuid) else {}
+
+
+def _find_local_paths(agent: VirtualDomain, xml: str) -> dict[str, str]:
+    return agent.use_disk(DISK, lambda: paths.find_local_paths(agent.host, xml))
 
 
 def _as_state(files: Mapping[str, str]) -> dict[str, str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 
+from kvmha.host import NOTE_LIMIT_S, CommandError
 from kvmha.policy.values.units import MIB
 from kvmha.store.files import RESERVE
 
@@ -18,12 +19,18 @@ LEAST_BYTES = MIB
 
 def free_reserve(host: Host, log: Callable[[str], None]) -> None:
     """Remove the reserve if its file system is full, and log that or its failure."""
-    if not RESERVE.exists(host):
-        return
     try:
-        space = os.statvfs(os.path.dirname(RESERVE.path))
-        if space.f_bavail * space.f_frsize < LEAST_BYTES:
-            RESERVE.remove(host)
+        if host.call_with_timeout(lambda: _remove_if_full(host), what=RESERVE.path, timeout=NOTE_LIMIT_S):
             log(f"/var is full: removed {RESERVE.path}")
-    except OSError as error:
+    except (CommandError, OSError) as error:
         log(f"cannot free the reserve of /var: {error}")
+
+
+def _remove_if_full(host: Host) -> bool:
+    if not RESERVE.exists(host):
+        return False
+    space = os.statvfs(os.path.dirname(RESERVE.path))
+    is_full = space.f_bavail * space.f_frsize < LEAST_BYTES
+    if is_full:
+        RESERVE.remove(host)
+    return is_full

@@ -28,6 +28,7 @@ def test_the_agent_refuses_only_a_definition_from_before_the_move(monkeypatch):
     left_disks.write_beside(host, *marks)
     env = SimpleNamespace(instance="web1", meta={})
     agent = SimpleNamespace(host=host, env=env, param={"definition": "cluster"}.get, time_left=lambda: 60.0)
+    agent.use_disk = lambda _what, call: call()
 
     def start(stored):
         monkeypatch.setattr(guest_definitions, "query", lambda *_, **__: {"web1": stored})

@@ -16,6 +16,7 @@ from kvmha.resources.virtual_domain.cluster_definition import query_stored
 from kvmha.storage import left_disks
 from kvmha.storage.places import read_places_within
 from kvmha.store.blocks import PLACES
+from kvmha.store.files import LEFT_DISKS
 from kvmha.tools.pacemaker import cluster_mounts, crm_attribute
 
 TYPE_CHECKING = False
@@ -63,7 +64,9 @@ def _find_lost_record(definition: Definition, key: str) -> DiskRecord | None:
 
 
 def _refuse_left_disks(agent: VirtualDomain, definition: Definition) -> None:
-    marks = left_disks.find(agent.host, definition.xml) if agent.param("definition") else []
+    if not agent.param("definition"):
+        return
+    marks = agent.use_disk(LEFT_DISKS.path, lambda: left_disks.find(agent.host, definition.xml))
     if not marks:
         return
     name = agent.env.instance

@@ -31,7 +31,7 @@ def make_overlay(agent: VirtualDomain) -> None:
     if not base:
         return
     path = qemu_img.overlay_path(agent.param("config"))
-    if agent.host.exists(path) and not agent.param("stateless"):
+    if not agent.param("stateless") and agent.use_disk(path, lambda: agent.host.exists(path)):
         return
     draft = f"{path}.new"
     try:
@@ -39,7 +39,7 @@ def make_overlay(agent: VirtualDomain) -> None:
         folders = tuple(agent.param("copyindirs").split())
         if folders:
             virt_copy_in.copy(agent.host, draft, folders, agent.time_left() * 0.5)
-        agent.host.rename(draft, path)
+        agent.use_disk(path, lambda: agent.host.rename(draft, path))
     except CommandMissing:
         _discard(agent, draft)
         raise
@@ -51,6 +51,6 @@ def make_overlay(agent: VirtualDomain) -> None:
 
 def _discard(agent: VirtualDomain, draft: str) -> None:
     try:
-        agent.host.remove(draft)
-    except OSError as error:
+        agent.use_disk(draft, lambda: agent.host.remove(draft))
+    except (CommandError, OSError) as error:
         agent.report.log(f"cannot remove {draft}: {error}", warning=True)

@@ -68,11 +68,11 @@ def restore_before_start(agent: VirtualDomain) -> None:
     The cluster does so by itself when the constraint that holds the guest has run out (moves.hold).
     """
     resource = agent.env.resource
-    if not DISK_COPIES.entry(resource).exists(agent.host):
+    state = agent.use_disk(DISK_COPIES.path, lambda: read(agent.host, resource))
+    if state is None:
         return
-    state = read(agent.host, resource)
-    renamed = renamed_disks(agent.host, state) if state is not None else ()
-    if state is None or not renamed:
+    renamed = agent.use_disk("its storage", lambda: renamed_disks(agent.host, state))
+    if not renamed:
         return
     if _find_copy_source(agent, resource) != state.source:
         reason = (
@@ -81,7 +81,7 @@ def restore_before_start(agent: VirtualDomain) -> None:
         )
         raise OcfError(codes.ERR_GENERIC, reason)
     try:
-        restore_disk_names(agent.host, state)
+        agent.use_disk(renamed[0], lambda: restore_disk_names(agent.host, state))
     except OSError as error:
         raise OcfError(
             codes.ERR_GENERIC,

@@ -6,12 +6,15 @@ also carries its last migrations in its domain's metadata. Those are lost when i
 
 from __future__ import annotations
 
+import contextlib
+
+from kvmha.host import NOTE_LIMIT_S, CommandError
 from kvmha.policy import migration_prediction
 from kvmha.policy.migration_prediction import DEFAULT_BANDWIDTH_MIB_S, MIGRATIONS_KEPT, PastMigration
 from kvmha.record import Record
 from kvmha.resources.virtual_domain.migration import migration_totals
 from kvmha.resources.virtual_domain.stopping import saved_state
-from kvmha.store.files import MIGRATIONS
+from kvmha.store.files import MIGRATION_TOTALS, MIGRATIONS
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.linux import proc_net
 from kvmha.tools.qemu import qemu_memory, qemu_process
@@ -80,7 +83,12 @@ def touched_memory_mib(host: Host, guest: GuestIdentity) -> float | None:
 
 def gather_inputs(agent: VirtualDomain, guest: GuestIdentity, libvirt: LocalLibvirt) -> MigrationInputs:
     """Return what is known of a guest before its migration. Never raises, as nothing depends on it."""
-    past = read(agent.host, agent.env.instance)
+    host = agent.host
+    past: tuple[PastMigration, ...] = ()
+    with contextlib.suppress(CommandError):
+        past = host.call_with_timeout(
+            lambda: read(host, agent.env.instance), what=MIGRATIONS.path, timeout=NOTE_LIMIT_S
+        )
     touched_mib = touched_memory_mib(agent.host, guest)
     written_mib_s = None
     try:
@@ -110,7 +118,9 @@ def record_migration(
         migration = _describe_migration(agent, target, control, outcome, inputs, reason)
         migrations = merge(inputs.past, (migration,))
         write(agent.host, agent.env.instance, migrations)
-        migration_totals.record(agent.host, agent.env.instance, migration)
+        agent.host.call_in_child(
+            lambda: migration_totals.record(agent.host, agent.env.instance, migration), what=MIGRATION_TOTALS.path
+        )
         # A definition that is saved at the stop has to stay as the operator wrote it.
         if (
             not saved_state.saves_definition(agent)

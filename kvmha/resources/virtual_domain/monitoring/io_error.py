@@ -11,7 +11,7 @@ from __future__ import annotations
 import contextlib
 from urllib.parse import parse_qsl, urlencode
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, CommandTimeout
 from kvmha.ocf import codes, state_file
 from kvmha.policy.guests import guest_state, service_check
 from kvmha.resources.virtual_domain import guest_alert
@@ -19,7 +19,6 @@ from kvmha.resources.virtual_domain.monitoring import restart_count, storage_fau
 from kvmha.resources.virtual_domain.monitoring.storage_faults import ALERT_INTERVAL_S, FULL, LOST
 from kvmha.resources.virtual_domain.starting import peer_check
 from kvmha.storage import disk_probe, full_storage
-from kvmha.storage.disks import find_written_disks
 from kvmha.store.attributes import STORAGE_FAULT, STORAGE_RESTARTS
 from kvmha.tools.libvirt import LibvirtError
 from kvmha.tools.pacemaker import node_attributes
@@ -78,12 +77,20 @@ class IoErrorMonitor:
             # The recurring monitor follows at once.
             return self._agent.degraded(f"{self._paused}; the next monitor decides")
         try:
+            return self._judge_with_or_without_libvirt()
+        except CommandTimeout as silence:
+            return self._agent.degraded(f"{self._paused}; {silence}")
+
+    def _judge_with_or_without_libvirt(self) -> int:
+        try:
             return self._judge()
         except LibvirtError as error:
             if self._is_held:
                 return self._keep_paused(self._record["kind"], self._record["fault"])
             status_xml = qemu_process.read_status_xml(self._host, self._guest)
-            if lack := storage_faults.find_lack_of_room(self._agent, storage_faults.read_disks(self._host, status_xml)):
+            if lack := storage_faults.find_lack_of_room(
+                self._agent, storage_faults.read_disks(self._agent, status_xml)
+            ):
                 return self._keep_paused(FULL, lack)
             if self._mode in LEFT_ALONE:
                 return self._judge_by_parameter()
@@ -94,7 +101,7 @@ class IoErrorMonitor:
         errors = self._libvirt.disk_errors(self._guest)
         if not errors and self._mode in LEFT_ALONE and not self._is_held:
             return self._judge_by_parameter()
-        written = find_written_disks(self._host, self._libvirt.live_definition(self._guest) or "<domain/>")
+        written = storage_faults.read_disks(self._agent, self._libvirt.live_definition(self._guest) or "<domain/>")
         disks = [each for each in written if not errors or each.disk.target in errors]
         if lack := storage_faults.find_lack_of_room(self._agent, disks):
             return self._keep_paused(FULL, lack)

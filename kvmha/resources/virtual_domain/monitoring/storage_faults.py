@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from functools import partial
 
-from kvmha.host import CommandError
+from kvmha.host import CommandError, CommandTimeout
 from kvmha.nodes.access import NodeAccess
 from kvmha.ocf import state_file
 from kvmha.record import Record
@@ -58,10 +58,10 @@ def answer_s(agent: VirtualDomain) -> float:
     return max(min(ANSWER_S, agent.time_left() / 3), 0.2)
 
 
-def read_disks(host: Host, status_xml: str) -> Sequence[WrittenDisk]:
-    """Return the written disks without asking libvirt."""
+def read_disks(agent: VirtualDomain, xml: str) -> Sequence[WrittenDisk]:
+    """Return the written disks of a status file or a definition. Raises CommandTimeout if their folders hang."""
     try:
-        return find_written_disks(host, status_xml)
+        return agent.use_disk("its storage", lambda: find_written_disks(agent.host, xml))
     except DomainXmlError:
         return ()
 
@@ -107,7 +107,10 @@ def _try_read_all(host: Host, images: Sequence[Image], seconds: float) -> str:
 
 def find_shared_fault(agent: VirtualDomain, status_xml: str) -> str:
     """Return such a fault of a guest that runs, or nothing: by its error_policy it gets the errors, or it waits."""
-    disks = read_disks(agent.host, status_xml)
+    try:
+        disks = read_disks(agent, status_xml)
+    except CommandTimeout as silence:
+        return str(silence)
     if lack := find_lack_of_room(agent, disks):
         return f"its storage {lack}"
     for each in disks:
@@ -125,7 +128,9 @@ def find_shared_fault(agent: VirtualDomain, status_xml: str) -> str:
 def report_full_pool(agent: VirtualDomain, status_xml: str, target: str) -> str:
     """Return that the pool of an RBD disk is full, and send an alert; nothing if it has room."""
     host = agent.host
-    disks = [each for each in read_disks(host, status_xml) if each.disk.target == target]
+    disks = []
+    with contextlib.suppress(CommandTimeout):
+        disks = [each for each in read_disks(agent, status_xml) if each.disk.target == target]
     lack = find_lack_of_room(agent, disks)
     pool = "".join(each.disk.image.name.partition("/")[0] for each in disks)
     alerted_at = float(state_file.read(host, FULL_POOL_FILE, pool).get("alerted", "-inf"))

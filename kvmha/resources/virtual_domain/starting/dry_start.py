@@ -62,7 +62,8 @@ class DryStart:
 
     def _resolve(self, path: str) -> str:
         """Return a path without symbolic links, and with a slash at its end."""
-        return mountinfo.resolve_path(self._host, path, self._mounts)[0].rstrip("/") + "/"
+        real, _mount = self._agent.use_disk(path, lambda: mountinfo.resolve_path(self._host, path, self._mounts))
+        return real.rstrip("/") + "/"
 
     def _is_awaited(self, path: str) -> bool:
         return self._resolve(path).startswith(self._awaited)

@@ -22,12 +22,12 @@ QUERY_LIMIT = 10.0
 
 def refuse_taken(agent: VirtualDomain, guest: GuestIdentity) -> None:
     """Raise OcfError if the standby has the guest, as far as this node has heard."""
-    if not SITE_WATCH.exists(agent.host):
+    if not agent.use_disk(SITE_WATCH.path, lambda: SITE_WATCH.exists(agent.host)):
         return
     from kvmha.tools.pacemaker import absences
 
     try:
-        watch = SITE_WATCH.parse(agent.host.read(SITE_WATCH.path), Watch)
+        watch = SITE_WATCH.parse(agent.use_disk(SITE_WATCH.path, lambda: agent.host.read(SITE_WATCH.path)), Watch)
     except (OSError, ValueError) as error:
         agent.report.log(
             f"{guest.name}: started without knowing what the standby site has taken: {error}", warning=True

@@ -41,7 +41,7 @@ def complete(agent: VirtualDomain, xml: str) -> str:
     xml = _avoid_native_io(agent, error_policy.with_stop(xml))
     disks = [
         each
-        for each in find_written_disks(agent.host, xml)
+        for each in agent.use_disk("its storage", lambda: find_written_disks(agent.host, xml))
         if each.disk.path and (each.is_on_server or each.disk.image.image_format == "qcow2")
     ]
     if not disks:

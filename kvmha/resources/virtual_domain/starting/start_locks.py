@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+from kvmha.host import NOTE_LIMIT_S, CommandError
 from kvmha.ocf import codes
 from kvmha.ocf.agent import OcfError
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Callable
+    from typing import TypeVar
+
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.definition import Definition
     from kvmha.tools.libvirt import LibvirtError
+
+    T = TypeVar("T")
 
 LOCKED = ('" lock', "Failed to lock byte", "resource busy: Lockspace resource")
 """How QEMU, in two ways, and virtlockd say that another process has an image."""
@@ -40,9 +46,8 @@ class LockWait:
 
     def note_attempt(self) -> None:
         """Note that libvirt is asked now."""
-        host = self._agent.host
-        self._attempt_at = host.now()
-        self._tpm_log_size = host.size(self._tpm_log) if host.exists(self._tpm_log) else 0
+        self._attempt_at = self._agent.host.now()
+        self._tpm_log_size = self._use_tpm_log(self._agent.host.size) or 0
 
     def has_waited_after(self, error: LibvirtError) -> bool:
         """Wait a moment if a lock on a server has refused the start; tell whether it was that.
@@ -58,10 +63,12 @@ class LockWait:
             from kvmha.storage.locks import guest_lock_s, has_disk_with_endless_locks
 
             xml = self._definition.xml
-            self._lock_s = guest_lock_s(agent.host, xml, parse_paths(xml).values())
+            self._lock_s = agent.use_disk(
+                "its storage", lambda: guest_lock_s(agent.host, xml, parse_paths(xml).values())
+            )
             if not self._lock_s:
                 return False
-            self._is_endless = has_disk_with_endless_locks(agent.host, xml)
+            self._is_endless = agent.use_disk("its storage", lambda: has_disk_with_endless_locks(agent.host, xml))
             text = (
                 f"{name}: waiting for its server, which keeps the locks of a lost node {self._format_time()}: {error}"
             )
@@ -80,7 +87,12 @@ class LockWait:
         return "until it boots, on NFS 3" if self._is_endless else f"for {self._lock_s} s"
 
     def _is_tpm_locked(self) -> bool:
+        return TPM_LOCKED.encode() in (self._use_tpm_log(self._agent.host.read_bytes) or b"")[self._tpm_log_size :]
+
+    def _use_tpm_log(self, use: Callable[[str], T]) -> T | None:
+        """Return an answer about swtpm's log; None if there is none, or its disk is slow."""
+        path = self._tpm_log
         try:
-            return TPM_LOCKED.encode() in self._agent.host.read_bytes(self._tpm_log)[self._tpm_log_size :]
-        except OSError:
-            return False
+            return self._agent.host.call_with_timeout(lambda: use(path), what=path, timeout=NOTE_LIMIT_S)
+        except (CommandError, OSError):
+            return None

@@ -138,7 +138,7 @@ def test_a_stop_waits_until_a_slow_disk_has_the_record(act, host, monkeypatch):
     def call_slowly(call, *, what, timeout, lock=None):
         if timeout < 25 and host.exists(lasting_file.SPARES + what):
             raise TimeoutError
-        call()
+        host.call_with_timeout(call, what=what, timeout=timeout)
 
     host.write(RECORD, "node earlier Primary 1.0 0\npeer n2 behind Secondary 1.0 1.0 0\n")
     monkeypatch.setattr(host, "call_in_child", call_slowly)

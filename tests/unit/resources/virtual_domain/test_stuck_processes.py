@@ -113,3 +113,26 @@ def test_a_stop_does_not_wait_for_the_disk_of_the_firmware(host, libvirt, monkey
     started_at = host.now()
     assert Stop(host).code == 0
     assert host.now() - started_at >= 1, "it has met the disk"
+
+
+def test_a_monitor_does_not_wait_for_the_disk_of_the_firmware(host, libvirt, monkeypatch, capfd):
+    libvirt.run_guest()
+    monkeypatch.setattr("kvmha.tools.qemu.qemu_process.may_have_firmware", lambda _xml: True)
+    monkeypatch.setattr(host, "changed_at", lambda path: host.size(path) if path == "/var/nvram" else 0.0)
+    copies = []
+    monkeypatch.setattr(host, "start", lambda program, **_options: copies.append(program))
+    host.files["/var/nvram"] = HANGS
+    state_file.write(host, firmware_watch.STATE_FILE, "web1", {f"{firmware_watch.FILE}nvram": "/var/nvram"})
+    started_at = host.now()
+    assert monitor(host) == 190
+    assert "their disk does not answer" in capfd.readouterr().err
+    assert host.now() - started_at == 2
+
+    with monkeypatch.context() as patch:
+        patch.setattr(host, "lock", lambda _path, timeout: None)
+        assert monitor(host) == 190
+    assert host.now() - started_at == 2, "no look begins while an earlier one hangs"
+
+    host.files["/var/nvram"] = b"variables"
+    assert (monitor(host), monitor(host)) == (0, 0)
+    assert copies == [firmware_watch.PROGRAM]
