@@ -18,7 +18,7 @@ from kvmha.actions.pools.drbd_storage import is_in_step
 from kvmha.cluster.description.pool_resources import drbd_resource
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
-from kvmha.nodes.calls import Call
+from kvmha.nodes.calls import Call, refuse_old_nodes
 from kvmha.nodes.parallel import run_parallel
 from kvmha.policy.backups import byte_ranges
 from kvmha.policy.backups.byte_ranges import Ranges
@@ -67,7 +67,11 @@ def _answer(host: Host, request: DeviceParts) -> PageSums:
 
 
 def compare(host: Host, disk: PoolDisk, size: int, on_progress: Callable[[int, int], None]) -> ReplicaComparison:
-    """Return what differs. ``on_progress`` gets the bytes that remain, and all. Raises CommandError."""
+    """Return what differs. ``on_progress`` gets the bytes that remain, and all.
+
+    Raises CommandError, and UserError for a node of the last release.
+    """
+    refuse_old_nodes(NodeAccess(host), disk.nodes)
     replicas = _Replicas(host, disk)
     parts = replicas.query_used(size)
     total = remaining = byte_ranges.count_bytes(parts)

@@ -15,9 +15,7 @@ from kvmha.actions.replication import page_comparison, replica_checks, resync, s
 from kvmha.actions.replication.resync import OnProgress
 from kvmha.actions.replication.storage_report import StorageCheck
 from kvmha.cluster.state.live import LiveCluster
-from kvmha.errors import UserError
 from kvmha.host import CommandError, CommandFailed, CommandMissing, Host
-from kvmha.nodes.calls import OldNodeError
 from kvmha.policy.disks.pools import PoolDisk
 from kvmha.policy.drbd import replica_comparison, resync_progress
 from kvmha.policy.drbd.replica import CONNECTED, PRIMARY, Replica
@@ -186,9 +184,6 @@ def _compare_pages(
 
     try:
         found = page_comparison.compare(host, disk, (replica.volumes[0].size_kib or 0) * KIB or disk.size, show)
-    except OldNodeError as error:
-        # That says nothing about the replicas, so it is no result.
-        raise UserError(str(error)) from None
     except CommandError as error:
         return comparison.replace(trouble=str(error))
     return comparison.replace(differs_kib=found.differs_kib, lacking_kib=found.lacking_kib)
