@@ -95,7 +95,7 @@ due:
   kvmha/features/backup/proof_schedule.py: 1
   kvmha/features/backup/schedule.py: 3
   kvmha/features/backup/timer_run.py: 1
-  kvmha/features/incidents/writer.py: 3
+  kvmha/features/incidents/writer.py: 4
   kvmha/features/migration/balance.py: 1
   kvmha/features/reconcile/observer.py: 1
   kvmha/features/site/home_copies.py: 2
@@ -137,7 +137,8 @@ shown:
   kvmha/actions/status/guest_waits.py: 1
   kvmha/actions/status/pool_status.py: 1
   kvmha/actions/status/power_status.py: 1
-  kvmha/actions/status/recovery_limits.py: 2
+  kvmha/actions/status/recovery_limits.py: 3
+  kvmha/actions/status/booting_guests.py: 1
   kvmha/actions/status/second_site.py: 2
   kvmha/actions/status/status_feed.py: 1
   kvmha/actions/status/status_page.py: 1
@@ -157,7 +158,8 @@ shown:
   kvmha/cli/maintenance/update.py: 2
   kvmha/cli/maintenance/update_run.py: 1
   kvmha/cluster/downtime/drill_store.py: 2
-  kvmha/cluster/downtime/outage_history.py: 1
+  kvmha/cluster/downtime/outage_history.py: 2
+  kvmha/resources/virtual_domain/starting/first_answer.py: 1
   kvmha/cluster/state/check_facts.py: 2
   kvmha/cluster/state/cluster.py: 1
   kvmha/cluster/state/cluster_source.py: 1

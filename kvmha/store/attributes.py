@@ -69,6 +69,7 @@ DEFINITIONS_SEAL = Private(place="kvmha-definitions-1", content="the seal of the
 DRBD_SECRET = Private(place="kvmha-drbd-secret", content="how far DRBD's secret is: `STATE:FINGERPRINT`")
 STALLED_RESYNCS = Private(place="kvmha-stalled-resyncs", content="on the receiving node: `RESOURCE:PAUSED_BY`")
 START_WAIT = Private(place="kvmha-waits-", content="for whom a guest waits: `SINCE GUEST,GUEST`")
+BOOTING = Private(place="kvmha-booting", content="guests that have not answered yet: `GUEST,AWAITED,UNTIL`")
 SERVICE_RESTARTS = Private(place="kvmha-restarts-", content="restarts of a guest for its service")
 AGENT_RESTARTS = Private(place="kvmha-agent-restarts-", content="restarts for its guest agent")
 STORAGE_RESTARTS = Private(place="kvmha-storage-restarts-", content="restarts for its storage")

@@ -13,6 +13,7 @@ import pytest
 
 from kvmha import alert
 from kvmha.cli.main import main
+from kvmha.cluster.downtime import outage_history, outage_list
 from kvmha.features.incidents import page, store, writer
 from kvmha.features.incidents.writer import Incident
 from kvmha.nodes import journals as node_journals
@@ -116,7 +117,7 @@ def test_a_power_cut_is_one_report_two_minutes_after_the_fencing(sent):
     (incident,) = writer.write_due_reports(host)
     ((at, told),) = sent
     assert FENCED_AT + 120 <= at <= FENCED_AT + 122
-    assert incident.title == "n2 was fenced; web2 was away for 54.5 s"
+    assert incident.title == "n2 was fenced; web2 was away for 54.5 s until it runs"
     assert told.sentence == f"{incident.title} (kvmha incidents {incident.id})"
     assert (told.kind, told.subject, told.report) == ("incident", "n2", page.render_text(incident))
     (web2,) = incident.recoveries
@@ -148,7 +149,7 @@ def test_a_node_that_is_fenced_after_its_return_has_lost_its_guests(sent, has_fi
         del host.files[SAVED]
     (incident,) = writer.write_due_reports(host)
     assert re.fullmatch(
-        r"n2 was lost for \d+ s and came back, n2 was fenced; web2 was away for 18.\d s", incident.title
+        r"n2 was lost for \d+ s and came back, n2 was fenced; web2 was away for 18.\d s until it runs", incident.title
     )
     told = [moment.message for moment in incident.moments]
     assert told[:4] == ["n2 is lost", "fencing of n2 begins", "n2 is a member again", "n2 is fenced"]
@@ -238,7 +239,7 @@ def test_a_later_coordinator_does_not_take_its_own_first_decision_for_the_cluste
     host.sleep(600)
     host.written[SAVED] = FENCED_AT + 300
     (incident,) = writer.write_due_reports(host)
-    assert incident.title == "n2 was fenced; web2 was away for 54.5 s"
+    assert incident.title == "n2 was fenced; web2 was away for 54.5 s until it runs"
     assert incident.recoveries[0].expected_s is None
     assert "every guest that has started since counts as away" in incident.notes[0]
 
@@ -259,7 +260,7 @@ def two_power_cuts():
 
 def test_fencings_that_are_minutes_apart_have_a_report_each_although_both_are_written_late(sent):
     first, second = writer.write_due_reports(two_power_cuts())
-    assert first.title == second.title == "n2 was fenced; web2 was away for 54.5 s"
+    assert first.title == second.title == "n2 was fenced; web2 was away for 54.5 s until it runs"
     assert second.at - first.at == pytest.approx(300)
     assert [moment.message for moment in first.moments].count("web2 runs") == 1
 
@@ -268,7 +269,7 @@ def test_a_guest_that_is_back_only_after_the_next_incident_was_away_until_then(s
     host = two_power_cuts()
     for node, lines in power_cut().journals.items():
         host.journals[node] = [line for line in host.journals[node] if line not in lines or "web2" not in line]
-    assert writer.write_due_reports(host)[0].title == "n2 was fenced; web2 was away for 354.5 s"
+    assert writer.write_due_reports(host)[0].title == "n2 was fenced; web2 was away for 354.5 s until it runs"
 
 
 def test_a_drill_whose_beginning_is_too_long_ago_to_be_read_is_over_all_the_same(sent):
@@ -287,7 +288,8 @@ def test_a_drill_whose_beginning_is_too_long_ago_to_be_read_is_over_all_the_same
             "web1 is monitored every 10 s, so its failure was seen up to 10 s late", id="a-guest-that-died",
         ),
         pytest.param(
-            "migration-n1.json", 1797879191.6, "migration of web1 was given up on n1; web1 was away for 42.4 s",
+            "migration-n1.json", 1797879191.6,
+            "migration of web1 was given up on n1; web1 was away for 42.4 s until it runs",
             "web1 was restarted because its migration failed; it would have kept running with "
             "migration.given_up: stay in "
             "cluster.yaml, or on-fail=block for its migrate_to", id="a-migration-that-was-given-up",
@@ -321,3 +323,85 @@ def test_a_dry_run_names_what_would_be_reported_and_the_run_prints_its_reports(s
     assert (host.files, sent) == (files, [])
     assert main(["incidents", "--write", "--json"], host) == 0
     assert [report["subjects"] for report in json.loads(capsys.readouterr().out)["written"]] == [["n2"]]
+
+
+def slow_boot(awaited, last_line, *, ahead_s=0):
+    """Return the coordinator after a power cut whose guest has a last line 389.5 s after its start."""
+    host = power_cut()
+    lines = [json.loads(line) for line in host.journals["n3"]]
+    start = next(line for line in lines if line["MESSAGE"].startswith("started web2"))
+    start["MESSAGE"] += f"; waiting for its {awaited}"
+    lines.append(start | {"MESSAGE": last_line, "__REALTIME_TIMESTAMP": f"{(RUNS_AT + 389.5 + ahead_s) * 1e6:.0f}"})
+    host.journals["n3"] = list(map(json.dumps, lines))
+    return host
+
+
+@pytest.fixture
+def limit(monkeypatch):
+    """web2 boots in 240 s, and must be back within 300 s."""
+    gather_status = writer.gather_status
+
+    def gather(host):
+        snapshot, status = gather_status(host)
+        resources = tuple(each.replace(boot_s=240.0, limit_s=300.0) for each in snapshot.resources)
+        return snapshot.replace(resources=resources), status
+
+    monkeypatch.setattr(writer, "gather_status", gather)
+
+
+@pytest.mark.usefixtures("limit")
+@pytest.mark.parametrize("step_s", [0, 100], ids=["steady clock", "a step of the clock during the boot"])
+def test_an_outage_of_444_s_is_told_as_going_on_then_as_over_its_limit_and_then_in_its_whole_length(sent, step_s):
+    host = slow_boot("service", "its service answers 389.5 s after the start", ahead_s=step_s)
+    (first,) = writer.write_due_reports(host)
+    assert [told.sentence.removesuffix(f" (kvmha incidents {first.id})") for _at, told in sent] == [
+        "n2 was fenced; web2 is still away",
+        "n2 was fenced; web2 is still away, over its limit of 300 s",
+        "n2 was fenced; web2 was away for 444.0 s, over its limit of 300 s",
+    ]
+    assert [at - FAULT_AT for at, _told in sent[1:]] == pytest.approx([315, 459 + step_s], abs=15)
+    (incident,) = store.read_incidents(host)
+    assert re.search(r"web2 +n3 +444.0 s +275.0 s +300.0 s", page.render_text(incident))
+    assert incident.moments[-1].message == "web2: its service answers"
+    assert host.given[-1][1]["title"] == incident.title
+
+
+def test_a_channel_without_a_guest_agent_is_no_outage(sent):
+    host = slow_boot("guest agent", "its guest agent cannot be asked: its outage is counted until it runs")
+    writer.write_due_reports(host)
+    (incident,) = store.read_incidents(host)
+    assert (incident.title, len(sent)) == ("n2 was fenced; web2 was away for 54.5 s until it runs", 1)
+    assert host.wall_clock() < RUNS_AT + 430, "the wait ends with the agent's"
+
+
+def test_a_service_that_never_answers_is_waited_for_an_hour(sent):
+    host = slow_boot("service", "something else")
+    writer.write_due_reports(host)
+    assert [told.sentence.partition(" (")[0] for _at, told in sent] == ["n2 was fenced; web2 is still away"]
+    assert host.wall_clock() - FENCED_AT == pytest.approx(writer.MAX_WAIT_S, abs=180)
+
+
+def test_the_list_of_outages_has_those_of_the_reports_also_as_0_4_wrote_them(sent, monkeypatch):
+    host = slow_boot("service", "its service answers 389.5 s after the start")
+    (incident,) = writer.write_due_reports(host)
+    old = {
+        "at": FAULT_AT - 9000,
+        "until": FAULT_AT - 8800,
+        "node": "n1",
+        "recoveries": [{"name": "web1", "started": 6.0}],
+    }
+    old["title"] = "monitor of web1 failed on n1; web1 was away for 6.0 s"
+    host.files[f"{store.FOLDERS[0].path}/old.json"] = json.dumps(old).encode()
+    monkeypatch.setattr(outage_history, "gather_by_node", lambda *_given: ({}, {"n3": "no route"}))
+    snapshot, _status = writer.gather_status(host)
+
+    def list_since(since):
+        outages, silent = outage_list.gather_outages(host, snapshot, since=since, until=host.wall_clock())
+        assert silent == {"n3": "no route"}
+        return [(each.guest, round(each.began_at - incident.at), each.length, each.cause) for each in outages]
+
+    assert list_since(0.0) == [
+        ("web1", -9000, "6.0 s until it runs", "monitor of web1 failed on n1"),
+        ("web2", 0, "444.0 s", "n2 was fenced"),
+    ]
+    assert [list_since(FAULT_AT + seconds) for seconds in (400, 500)] == [list_since(0.0)[1:], []]

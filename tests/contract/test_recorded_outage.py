@@ -5,15 +5,19 @@ Pacemaker 2.1.5 and our agent, Debian 12, with the fields that ``kvmha rto`` ask
 
 from __future__ import annotations
 
+import json
+import re
 from pathlib import Path
 
 import pytest
 
-from kvmha.cluster.downtime import outage_history
+from kvmha.cluster.downtime import boot_ends, outage_history
 from kvmha.cluster.downtime.outage_history import NodeOutages
+from kvmha.cluster.downtime.outage_list import Outage, add_reported
 from kvmha.features.drill import evaluation
 from kvmha.nodes.access import NodeAccess
-from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery
+from kvmha.policy.protection import GuestProtection
+from kvmha.policy.recovery.recovery_objectives import BREAKS, KEEPS, UNKNOWN, MeasuredRecovery, compare_recoveries
 from kvmha.store.files import OUTAGES
 from kvmha.tools import ssh
 from kvmha.tools.systemd import cluster_log
@@ -35,7 +39,7 @@ def test_every_phase_is_told_once_at_least_and_in_its_order():
 
 
 def test_what_a_guest_was_away_for_is_from_the_fault_to_the_end_of_its_start():
-    (made,) = outage_history.find_outages(ENTRIES, ["web1", "web2"], detection_s=1.5)
+    (made,) = outage_history.find_outages(ENTRIES, ["web1", "web2"], detection_s=1.5, now=LOST_AT + 3600)
     assert (made.guest, made.drill, round(made.at, 2)) == ("web2", outage_history.REAL_FAILURE, round(LOST_AT, 2))
     assert made.seconds == pytest.approx(1795466459.217099 - LOST_AT + 1.5, abs=0.01)
 
@@ -79,13 +83,13 @@ def without(kind):
     ],
 )
 def test_what_is_not_a_failure_is_not_measured(entries):
-    assert outage_history.find_outages(entries, ["web2"], detection_s=1.5) == ()
+    assert outage_history.find_outages(entries, ["web2"], detection_s=1.5, now=LOST_AT + 3600) == ()
 
 
 def test_a_second_loss_is_counted_from_itself():
     later = [each.replace(at=each.at + 7200) for each in ENTRIES]
     stopped = [each.replace(at=each.at - 3600) for each in ENTRIES if each.kind == cluster_log.LOST]
-    found = outage_history.find_outages([*stopped, *ENTRIES, *later], ["web2"], detection_s=1.5)
+    found = outage_history.find_outages([*stopped, *ENTRIES, *later], ["web2"], detection_s=1.5, now=LOST_AT + 3600)
     assert [round(each.seconds, 1) for each in found] == [9.8, 9.8]
 
 
@@ -137,8 +141,8 @@ def test_other_nodes_are_asked_and_who_is_silent_is_named():
     host.commands[ssh.argv("n2", *words)] = replies.answer(told)
     host.commands[ssh.argv("n3", *words)] = (255, "", "No route to host")
     found, silent = outage_history.gather_remote_outages(NodeAccess(host, "n1"), ["n2", "n3"])
-    assert [each.guest for each in found[0].measured] == ["web2"]
-    assert found[0].drills == ((1.0, 2.0),)
+    assert [each.guest for each in found["n2"].measured] == ["web2"]
+    assert found["n2"].drills == ((1.0, 2.0),)
     assert "No route to host" in silent["n3"]
 
 
@@ -154,18 +158,109 @@ def restart_of(guest, seconds):
 
 def test_a_guest_of_this_node_that_restarts_soon_after_a_fencing_was_not_recovered():
     entries = [*ENTRIES, *restart_of("web1", 600), *restart_of("web2", 700)]
-    found = outage_history.find_outages(entries, ["web1", "web2"], detection_s=1.5)
+    found = outage_history.find_outages(entries, ["web1", "web2"], detection_s=1.5, now=LOST_AT + 3600)
     assert [(each.guest, round(each.seconds, 1)) for each in found] == [("web2", 9.8)]
 
 
 def test_a_recovery_whose_first_start_has_failed_lasts_until_the_second():
     entries = [*without(cluster_log.AGENT_STARTED), *restart_of("web2", 100)]
-    (found,) = outage_history.find_outages(entries, ["web2"], detection_s=1.5)
+    (found,) = outage_history.find_outages(entries, ["web2"], detection_s=1.5, now=LOST_AT + 3600)
     assert round(found.seconds, 1) == 106.5
 
 
 def test_a_start_counts_only_for_the_last_fencing_before_it():
     """The guest ran on the node that was lost second, or it would have been started after the first loss."""
     first = [each.replace(at=each.at - 300, subject="n3") for each in ENTRIES if each.subject == "n2"]
-    (found,) = outage_history.find_outages([*first, *ENTRIES], ["web2"], detection_s=1.5)
+    (found,) = outage_history.find_outages([*first, *ENTRIES], ["web2"], detection_s=1.5, now=LOST_AT + 3600)
     assert round(found.seconds, 1) == 9.8
+
+
+# ------------------------------------------------------------------ until the service answers
+
+STARTED_S = 1795466459.217099 - LOST_AT
+STOP = ("pacemaker-controld", " notice: Requesting local execution of stop operation for web2 on n1")
+RESTART = ("VirtualDomain(web2)", "started web2 (ac12); waiting for its service")
+
+
+def answer(seconds, awaited="service"):
+    return "VirtualDomain(web2)", f"its {awaited} answers {seconds:.1f} s after the start"
+
+
+def make_journal(awaited, lines):
+    """Return the recorded journal with a start that waits, and with lines so many seconds after that start."""
+    later = (
+        {
+            "SYSLOG_IDENTIFIER": by,
+            "MESSAGE": text,
+            "__REALTIME_TIMESTAMP": f"{(LOST_AT + STARTED_S + seconds) * 1e6:.0f}",
+        }
+        for seconds, (by, text) in lines.items()
+    )
+    return re.sub(r'"(started web2 .*?)"', rf'"\1; waiting for its {awaited}"', TEXT) + "\n".join(
+        map(json.dumps, later)
+    )
+
+
+@pytest.mark.parametrize(
+    ("awaited", "lines", "silent", "length", "verdict"),
+    [
+        pytest.param(
+            "service", {392: answer(392.4)}, (), "444.0 s", BREAKS, id="it runs after 51.6 s, and answers late"
+        ),
+        pytest.param("service", {20: answer(20)}, (), "71.6 s", KEEPS, id="in time"),
+        pytest.param("service", {3620: answer(20)}, (), "71.6 s", KEEPS, id="the clock steps during the boot"),
+        pytest.param("service", {}, ("web2",), "340.0 s so far", BREAKS, id="still silent"),
+        pytest.param("service", {}, (), "at least 51.6 s", UNKNOWN, id="this node has died meanwhile"),
+        pytest.param("service", {90: RESTART, 95: answer(5)}, (), "at least 51.6 s", UNKNOWN, id="and runs it again"),
+        pytest.param("service", {30: STOP}, (), "at least 81.6 s", UNKNOWN, id="stopped or migrated"),
+        pytest.param("service", {30: STOP, 40: RESTART, 50: answer(10)}, (), "101.6 s", KEEPS, id="restarted"),
+        pytest.param("service", {30: STOP, 900: RESTART, 910: answer(10)}, (), "at least 81.6 s", UNKNOWN, id="later"),
+        pytest.param("guest agent", {9: answer(9, "guest agent")}, (), "60.6 s", KEEPS, id="guest agent"),
+        pytest.param("guest agent", {}, (), "51.6 s until it runs", KEEPS, id="only its channel"),
+    ],
+)
+def test_an_outage_lasts_until_the_service_answers(awaited, lines, silent, length, verdict):
+    entries = filter(None, map(cluster_log.parse_event, make_journal(awaited, lines).splitlines()))
+    detection_s = 51.6 - STARTED_S
+    now = LOST_AT - detection_s + 340
+    outages = outage_history.find_outages(entries, ["web2"], detection_s=detection_s, now=now, silent=silent)
+    guest = GuestProtection(name="web2", nodes=("n1",), state="running", usual_s=283.0, limit_s=300.0)
+    (entry,) = compare_recoveries([guest], outages, now=now)
+    assert (entry.last, entry.verdict, outages[0].lost_node) == (length, verdict, "n2")
+    assert ("until it runs" in entry.said) == ("until it runs" in length)
+
+
+def test_an_outage_that_goes_on_is_read_again_however_long_ago_it_began(monkeypatch):
+    host = Node()
+    host.text = make_journal("service", {})
+    monkeypatch.setattr(boot_ends, "is_service_silent", lambda *_given: True)
+    (going_on,) = outage_history.gather_local_outages(host, ["web2"], detection_s=1.5).measured
+    assert (going_on.seconds, going_on.ended_by) == (3601.5, "not yet")
+    host.text = ""
+    (forgotten,) = outage_history.gather_local_outages(host, ["web2"], detection_s=1.5).measured
+    assert float(host.ran[-1][1].partition("@")[2]) < LOST_AT
+    assert forgotten == going_on.replace(ended_by="unseen")
+
+
+def test_an_outage_of_0_4_is_one_until_it_runs():
+    host = Node()
+    stored = {"until": 9.0, "outages": [{"guest": "web2", "seconds": 51.6, "at": 5.0, "drill": "a real failure"}]}
+    host.files[OUTAGES.path] = json.dumps(stored).encode()
+    assert [(each.seconds, each.ended_by) for each in outage_history.read_local_outages(host)] == [(51.6, "start")]
+
+
+def test_the_outages_of_another_node_are_dated_by_this_nodes_clock():
+    host = Node()
+    told = {"measured": [{"guest": "web2", "seconds": 9.8, "at": 5000.0, "drill": "hang"}], "drills": [[4990, 5100]]}
+    answered = replies.answer(told | {"sent_at": host.wall_clock() + 3600})
+    host.commands[ssh.argv("n2", "kvmha", "at-node", "rto-outages")] = answered
+    found, _silent = outage_history.gather_remote_outages(NodeAccess(host, "n1"), ["n2"])
+    assert (found["n2"].measured[0].at, found["n2"].drills) == (1400.0, ((1390.0, 1500.0),))
+
+
+def test_a_report_goes_on_with_an_outage_whose_end_was_not_seen_and_doubles_none():
+    seen = Outage(guest="web1", began_at=0.0, seconds=50.0, ended_by="service", cause="n2 was fenced")
+    unseen = seen.replace(guest="web2", ended_by="unseen")
+    later = seen.replace(began_at=900.0, cause="monitor of web1 failed on n1")
+    reported = [later, seen.replace(began_at=1.0), seen.replace(guest="web2", began_at=48.0)]
+    assert add_reported([seen, unseen], reported) == [seen, seen.replace(guest="web2", seconds=98.0), later]

@@ -15,7 +15,7 @@ OFF_UNTIL_ENABLED = {f"kvmha-{name}.service" for name in ("collector", "exporter
 
 STARTED_BY_OTHERS = {
     *("after-fencing", "has-work"),
-    *("after-migration", "copy-firmware", "request-fencing", "stop-helper", "wait-for-guests"),
+    *("after-migration", "copy-firmware", "request-fencing", "stop-helper", "wait-for-answer", "wait-for-guests"),
 }
 """The handlers of units, and of agents."""
 

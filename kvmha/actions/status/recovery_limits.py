@@ -73,10 +73,12 @@ def _describe_last_change(host: Host) -> str:
 
 
 def _limit_alert(entry: RecoveryObjective, before: LastVerdict | None, last_change: str) -> Alert:
+    was_late = entry.last_s is not None and (entry.foretold_s or 0.0) <= (entry.limit_s or 0.0) < entry.last_s
     parts = (
-        f"{entry.guest}: recovery would take longer than its limit of {entry.limit_s:g} s: {entry.said}",
+        f"{entry.guest}: recovery {'took' if was_late else 'would take'} longer than its limit of {entry.limit_s:g} s: "
+        f"{entry.said}",
         _describe_prediction(before),
-        last_change,
+        "" if was_late else last_change,
     )
     return Alert(
         kind="recovery-limit",
@@ -95,4 +97,5 @@ def _describe_prediction(before: LastVerdict | None) -> str:
 
 @outage_history.LIST_OUTAGES.answered_by
 def _answer_outages(host: Host, _request: Nothing) -> outage_history.NodeOutages:
-    return outage_history.gather_own_outages(host, cluster_source.gather_live_snapshot(host))
+    own = outage_history.gather_own_outages(host, cluster_source.gather_live_snapshot(host))
+    return own.replace(sent_at=host.wall_clock())

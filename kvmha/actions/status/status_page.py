@@ -23,6 +23,7 @@ from kvmha.policy.fencing import fencing_proof
 from kvmha.policy.guests.run_state import RUNNING
 from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.recovery import recovery_objectives
+from kvmha.policy.recovery.outage_end import format_length
 from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery, RecoveryObjective
 from kvmha.policy.sites import site_status
 from kvmha.policy.sites.site_status import SiteStatus
@@ -189,7 +190,7 @@ def _describe_resources(snapshot: ClusterSnapshot, node: Node) -> str:
 def _guests(status: ProtectionStatus, entries: tuple[RecoveryObjective, ...]) -> dict[str, object]:
     """Return the recovery time of each guest, as kvmha rto has it."""
     rows = [
-        (guest.name, guest.shown_state, *map(format_seconds, (entry.foretold_s, entry.last_s, entry.limit_s)))
+        (guest.name, guest.shown_state, format_seconds(entry.foretold_s), entry.last, format_seconds(entry.limit_s))
         for guest, entry in zip(status.guests, entries)
     ]
     broken = [f"{entry.guest}: {entry.said}" for entry in entries if entry.verdict == recovery_objectives.BREAKS]
@@ -235,7 +236,12 @@ def _fencing(snapshot: ClusterSnapshot, now: float) -> dict[str, object]:
 def _outages(content: PageContent) -> Rows:
     newest = sorted(content.outages, key=lambda outage: outage.at, reverse=True)[:MAX_ROWS]
     return [
-        (dates.format_utc(outage.at, dates.MINUTE), outage.guest, outage.drill, format_seconds(outage.seconds))
+        (
+            dates.format_utc(outage.at, dates.MINUTE),
+            outage.guest,
+            outage.drill,
+            format_length(outage.seconds, outage.ended_by),
+        )
         for outage in newest
     ]
 

@@ -12,6 +12,7 @@ from kvmha.cli import cluster_options, output
 from kvmha.cluster.downtime import outage_history
 from kvmha.host import Host
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.recovery.outage_end import ANSWERS, UNTIL_IT_RUNS
 from kvmha.policy.recovery.recovery_objectives import (
     BREAKS,
     KEEPS,
@@ -47,7 +48,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
         # Scripts read a list here, which has no place for the key dry_run.
         print(json.dumps(plain(entries), indent=2))
     else:
-        output.print_table(COLUMNS, map(_table_row, entries))
+        with_boot = {guest.name for guest in snapshot.guests if guest.boot_s}
+        output.print_table(COLUMNS, (_table_row(entry, has_boot_time=entry.guest in with_boot) for entry in entries))
         output.print_wrapped(f"{entry.guest}: {entry.said}" for entry in entries if entry.said)
         output.print_wrapped(f"{entry.guest}: {entry.wait}" for entry in entries if entry.wait)
         output.print_wrapped(f"{entry.guest}: {saving}" for entry in entries for saving in entry.boot_savings)
@@ -69,8 +71,11 @@ def _gather_measurements(
     return measured
 
 
-def _table_row(entry: RecoveryObjective) -> tuple[str, ...]:
+def _table_row(entry: RecoveryObjective, *, has_boot_time: bool) -> tuple[str, ...]:
     age = format_age(entry.age_s) if entry.age_s is not None else "never"
-    times = (format_seconds(value) for value in (entry.foretold_s, entry.last_s, entry.median_s))
+    times = (format_seconds(entry.foretold_s), entry.last, format_seconds(entry.median_s))
     verdict = VERDICTS.get(entry.verdict, entry.verdict)
+    counts_boot = entry.ended_by in ANSWERS if entry.count else has_boot_time
+    if entry.verdict == KEEPS and not counts_boot:
+        verdict += f" {UNTIL_IT_RUNS}"
     return entry.guest, *times, str(entry.count), age, format_seconds(entry.limit_s), verdict

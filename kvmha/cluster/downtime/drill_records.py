@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Final, Literal
 
 from kvmha.policy.recovery.failover_timeline import Moment
+from kvmha.policy.recovery.outage_end import OutageEnd
 from kvmha.record import MESSAGE_AS_SAID, Record
 
 BEGINS = "begins"
@@ -194,6 +195,13 @@ class Recovery(Record):
     limit_s: float | None = None
     is_without_boot: bool = False
     """The prediction ends when it runs, and its clients wait for longer."""
+    began_at: float | None = None
+    """In the report of an incident, as the next three: the time of its fault, in seconds since the epoch."""
+    cause: str = ""
+    ended_by: OutageEnd | None = None
+    """Whose answer ``answers`` is; without an answer, that is until when the guest is known to have been away."""
+    is_awaited: bool = False
+    """An answer may still come."""
 
     @property
     def prediction(self) -> str:

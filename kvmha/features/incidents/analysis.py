@@ -14,6 +14,7 @@ from kvmha.policy import protection
 from kvmha.policy.cluster import action_times, stopped_resources
 from kvmha.policy.cluster.cluster_snapshot import ADDRESS, GUEST, ClusterSnapshot, Resource
 from kvmha.policy.recovery import recovery_savings
+from kvmha.policy.recovery.outage_end import NOT_YET, START, UNSEEN, format_length
 from kvmha.policy.timing import exact_time
 from kvmha.policy.values.formats import format_count, format_first, format_list
 from kvmha.record import Record
@@ -166,18 +167,30 @@ def find_recoveries(evidence: Evidence, faults: Sequence[Fault]) -> tuple[Recove
         causes = _find_causes(faults, resource.name, before, starts)
         outages = [next((at - fault.at for at in starts if at >= fault.at), 0.0) for fault in causes]
         if is_down or max(outages) > 0:
+            fault = causes[0] if is_down else causes[outages.index(max(outages))]
             recoveries.append(
                 Recovery(
                     name=resource.name,
                     node=" ".join(running),
                     limit_s=resource.limit_s,
                     started=None if is_down else round(max(outages), 1),
+                    began_at=fault.at,
+                    cause=_describe_cause(fault, evidence.events),
+                    ended_by=None if is_down or resource.kind != GUEST else START,
                     expected_s=predicted.get(resource.name)
                     if causes[0].node
                     else _predict_restart(evidence.before, before),
                 )
             )
     return tuple(recoveries)
+
+
+def _describe_cause(fault: Fault, events: Sequence[ClusterEvent]) -> str:
+    own = [event for event in events if event.subject == (fault.node or fault.resource)]
+    if not fault.node:
+        return describe_failure(next(event for event in own if event.at == fault.at))
+    is_fenced = any(event.kind == cluster_log.FENCING_CONFIRMED for event in own)
+    return f"{fault.node} {'was' if is_fenced else 'could not be'} fenced"
 
 
 def _find_starts(evidence: Evidence, resource: Resource, since: float) -> list[float]:
@@ -341,10 +354,10 @@ def without_next_incident(evidence: Evidence, until: float) -> Evidence:
     away = {each.name for each in resources if failed.intersection(each.nodes)}
     entries = []
     for entry in evidence.entries:
-        is_back = entry.kind in STARTS and entry.subject in away and entry.at >= evidence.events[0].at
-        if is_back:
+        is_started = entry.kind in STARTS and entry.subject in away and entry.at >= evidence.events[0].at
+        if is_started:
             away.remove(entry.subject)
-        if is_back or entry.at < end:
+        if is_started or entry.at < end:
             entries.append(entry)
     return evidence.replace(entries=tuple(entries))
 
@@ -367,16 +380,45 @@ def make_title(events: Sequence[ClusterEvent], recoveries: Sequence[Recovery], a
     return f"{', '.join((*returns, *parts))}; {outages}"
 
 
+def with_outages(title: str, recoveries: Sequence[Recovery]) -> str:
+    """Return a title that tells of these outages, in place of those that it was made with."""
+    return f"{title.partition('; ')[0]}; {_describe_outages(recoveries)}"
+
+
+def is_back(recovery: Recovery) -> bool:
+    """Tell whether a guest or an address runs again, and no service of it is known to be silent."""
+    return recovery.started is not None and recovery.ended_by != NOT_YET
+
+
+def format_outage(recovery: Recovery) -> str:
+    """Return how long a guest or an address was away, and what that leaves out."""
+    if recovery.took is None:
+        return "still away"
+    return format_length(recovery.took, recovery.ended_by) if recovery.ended_by else f"{recovery.took:.1f} s"
+
+
 def _describe_outages(recoveries: Sequence[Recovery]) -> str:
-    down = [recovery.name for recovery in recoveries if recovery.started is None]
+    lengths = _describe_lengths(recoveries)
+    late = [recovery for recovery in recoveries if recovery.is_late]
+    if len(late) != 1:
+        return f"{lengths}; {_name_some([each.name for each in late])} are over their limits" if late else lengths
+    limit = f"over its limit of {late[0].limit_s:g} s"
+    return f"{lengths}, {limit}" if len(recoveries) == 1 else f"{lengths}; {late[0].name} is {limit}"
+
+
+def _describe_lengths(recoveries: Sequence[Recovery]) -> str:
+    down = [recovery.name for recovery in recoveries if not is_back(recovery)]
     if down:
         return f"{_name_some(down)} {'is' if len(down) == 1 else 'are'} still away"
-    longest = max(recoveries, key=lambda recovery: recovery.started or 0.0, default=None)
+    longest = max(recoveries, key=lambda recovery: recovery.took or 0.0, default=None)
     if longest is None:
         return "nothing was away"
     names = _name_some([longest.name, *(other.name for other in recoveries if other is not longest)])
-    seconds = f"{longest.started:.1f} s"
-    return f"{names} was away for {seconds}" if len(recoveries) == 1 else f"{names} were away for up to {seconds}"
+    if len(recoveries) == 1:
+        return f"{names} was away for {format_outage(longest)}"
+    if longest.ended_by == UNSEEN:
+        return f"{names} were away, {longest.name} for {format_outage(longest)}"
+    return f"{names} were away for up to {longest.took:.1f} s{' until they run' if longest.ended_by == START else ''}"
 
 
 def _name_some(names: Sequence[str]) -> str:

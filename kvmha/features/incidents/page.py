@@ -7,11 +7,14 @@ from collections.abc import Iterator, Sequence
 from kvmha.cluster.downtime.drill_records import Recovery
 from kvmha.cluster.html import charts
 from kvmha.cluster.html.rendering import render
+from kvmha.features.incidents import analysis
 from kvmha.features.incidents.store import Incident
 from kvmha.host import dates
+from kvmha.policy.recovery.outage_end import START, UNTIL_IT_RUNS
 from kvmha.policy.values.formats import format_seconds
 
-UNTIL = "Counted until it runs; the time in which a guest boots is not included."
+UNTIL = "Counted until the service answers, or else the guest agent."
+ONLY_UNTIL_RUNS = "Counted until it runs; the time in which a guest boots is not included."
 
 NO_SAVINGS = "Nothing that kvmha knows of."
 
@@ -37,9 +40,15 @@ def _describe_drill(incident: Incident) -> str:
 
 
 def _recovery_row(recovery: Recovery) -> tuple[str, ...]:
-    took = "still away" if recovery.started is None else format_seconds(recovery.started)
-    times = (took, format_seconds(recovery.expected_s), format_seconds(recovery.limit_s))
+    predicted = format_seconds(recovery.expected_s)
+    if recovery.is_without_boot and recovery.expected_s is not None:
+        predicted += f" {UNTIL_IT_RUNS}"
+    times = (analysis.format_outage(recovery), predicted, format_seconds(recovery.limit_s))
     return recovery.name, recovery.node or "nowhere", *times
+
+
+def _describe_measure(incident: Incident) -> str:
+    return UNTIL if any(each.ended_by not in (None, START) for each in incident.recoveries) else ONLY_UNTIL_RUNS
 
 
 RECOVERY_HEAD = ("", "runs on", "away", "predicted", "limit")
@@ -55,7 +64,7 @@ def _text_lines(incident: Incident) -> Iterator[str]:
     if incident.recoveries:
         yield from ("", "Who was away")
         yield from _align((RECOVERY_HEAD, *map(_recovery_row, incident.recoveries)))
-        yield f"  {UNTIL}"
+        yield f"  {_describe_measure(incident)}"
     yield from ("", "What happened")
     yield from (f"  {format_clock(moment.at)}  {moment.message}" for moment in incident.moments)
     if incident.recoveries:
@@ -79,9 +88,9 @@ def _align(rows: Sequence[Sequence[str]]) -> Iterator[str]:
 
 def render_html(incident: Incident) -> str:
     """Return the report as one document that needs nothing else."""
-    back = [recovery for recovery in incident.recoveries if recovery.started is not None]
-    longest = max(back, key=lambda recovery: recovery.started or 0.0, default=None)
-    tiles = [(format_seconds(longest.started), f"longest outage: {longest.name}")] if longest is not None else []
+    back = list(filter(analysis.is_back, incident.recoveries))
+    longest = max(back, key=lambda recovery: recovery.took or 0.0, default=None)
+    tiles = [(analysis.format_outage(longest), f"longest outage: {longest.name}")] if longest is not None else []
     return render(
         "incident.html.j2",
         incident=incident,
@@ -89,10 +98,10 @@ def render_html(incident: Incident) -> str:
         drill=_describe_drill(incident),
         figures=[*tiles, (f"{len(back)} of {len(incident.recoveries)}", "are back")],
         are_all_back=len(back) == len(incident.recoveries),
-        recovery_chart=charts.lay_out_recoveries(incident.recoveries),
+        recovery_chart=charts.lay_out_recoveries(back),
         recovery_head=RECOVERY_HEAD,
         recovery_rows=[_recovery_row(recovery) for recovery in incident.recoveries],
-        counted_until=UNTIL,
+        counted_until=_describe_measure(incident),
         moments=[(format_clock(moment.at), moment.message) for moment in incident.moments],
         phases=charts.lay_out_phases(incident.phases),
         savings=incident.savings or (NO_SAVINGS,),

@@ -1,12 +1,14 @@
 """Write the reports of incidents on the node that coordinates the cluster, and give them to the other nodes.
 
 Pacemaker waits for nothing here: a service of its own does it, two minutes after the trouble began. If the coordinator
-dies meanwhile, the next one finds the same trouble in its own journal, beside the death of the first.
+dies meanwhile, the next one finds the same trouble in its own journal, beside the death of the first. A report
+whose guests still boot is completed when they answer.
 """
 
 from __future__ import annotations
 
 import contextlib
+import itertools
 from collections.abc import Iterable
 
 from kvmha import alert
@@ -16,7 +18,7 @@ from kvmha.cluster.state import cluster_source, fence_trials
 from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.features.incidents import analysis, page, store
+from kvmha.features.incidents import analysis, boots, page, store
 from kvmha.features.incidents.analysis import Evidence
 from kvmha.features.incidents.store import Incident
 from kvmha.host import CommandError, Host, dates
@@ -48,7 +50,7 @@ EARLIER_S = 900.0
 """How long before the trouble the journals are read: a lost node is fenced later, and a drill begins earlier."""
 
 MAX_WAIT_S = 3600.0
-"""How long a fencing that is under way is waited for."""
+"""How long a fencing that is under way is waited for, and the answer of a guest."""
 
 SHARE_TIMEOUT_S = 30.0
 SHARED_S = 7 * 86_400.0
@@ -77,6 +79,7 @@ def write_due_reports(host: Host) -> tuple[Incident, ...]:
         if status is None or not _is_coordinator(host, status):
             break
         now = host.wall_clock()
+        is_booting = _complete_reports(host, status, now)
         last, trouble = _read_unreported(host, written, now)
         if trouble:
             remaining = _find_due_time(trouble, last) - now
@@ -86,12 +89,12 @@ def write_due_reports(host: Host) -> tuple[Incident, ...]:
                 continue
             related = analysis.select_related(trouble, DELAY_S)
             until = now if related == trouble else trouble[len(related)].at - analysis.SAME_S
-            written.append(_write_report(host, status, related, until=until))
+            written.append(_publish(host, status, make_incident(host, status, related, until=until)))
             # If that fails, kvmha fence prove does it within a day.
             with contextlib.suppress(CommandError, UserError):
                 if status.last_fencings():
                     fence_trials.record_fencings(host, fence_trials.gather_facts(host), status)
-        elif _is_fencing(status) and host.now() < deadline:
+        elif (is_booting or _is_fencing(status)) and host.now() < deadline:
             host.sleep(POLL_S)
         else:
             share_reports(host, status)
@@ -155,9 +158,35 @@ def _find_due_time(trouble: tuple[ClusterEvent, ...], last: Incident | None) -> 
     return max(due, last.until + REPEAT_S) if is_repeated and last is not None else due
 
 
-def _write_report(host: Host, status: ClusterStatus, trouble: tuple[ClusterEvent, ...], *, until: float) -> Incident:
-    """Write the report of the trouble until a time, and tell people. Raises CommandError, UserError."""
-    incident = make_incident(host, status, trouble, until=until)
+def _complete_reports(host: Host, status: ClusterStatus, now: float) -> bool:
+    """Add to the reports the answers of their guests; tell whether one is still awaited."""
+    recent = itertools.takewhile(
+        lambda incident: incident.at > now - MAX_AGE_S - MAX_WAIT_S, store.read_incidents(host)
+    )
+    waiting = [incident for incident in recent if boots.is_waiting(incident) and now < incident.until + MAX_WAIT_S]
+    if not waiting:
+        return False
+    access = NodeAccess(host)
+    log = journals.gather_log(access, _list_members(status), min(incident.at for incident in waiting) - EARLIER_S)
+    entries = tuple(filter(None, map(cluster_log.event_of, log.lines)))
+    is_booting = False
+    for old in waiting:
+        # An earlier coordinator may have written it, by its own clock.
+        ahead_s = log.offsets.get(old.node, 0.0)
+        new = boots.with_answers(old, [entry.replace(at=entry.at + ahead_s) for entry in entries], now + ahead_s)
+        new = new.replace(holders=(access.here,))
+        if boots.is_news(old, new):
+            _publish(host, status, new)
+        elif [each.is_awaited for each in new.recoveries] != [each.is_awaited for each in old.recoveries]:
+            with contextlib.suppress(OSError):
+                store.write_incident(host, new, page.render_html(new))
+            share_reports(host, status)
+        is_booting |= boots.is_waiting(new)
+    return is_booting
+
+
+def _publish(host: Host, status: ClusterStatus, incident: Incident) -> Incident:
+    """Keep a report, send it, and give it to the other nodes."""
     try:
         path = store.write_incident(host, incident, page.render_html(incident))
     except OSError as error:
@@ -171,7 +200,7 @@ def _write_report(host: Host, status: ClusterStatus, trouble: tuple[ClusterEvent
             kind="incident",
             subject=incident.subjects[0],
             sentence=with_remedy(drill + incident.title, where),
-            facts={"report": path},
+            facts={"report": path, "incident": incident.id},
             report=page.render_text(incident),
             page=page.render_html(incident),
         ),
@@ -202,7 +231,7 @@ def make_incident(host: Host, status: ClusterStatus, trouble: tuple[ClusterEvent
     subjects = tuple(dict.fromkeys(event.subject for event in trouble))
     absences = analysis.find_absences(trouble, evidence.entries)
     at = min([first.at, *(fault.at for fault in faults), *(absence.lost_at for absence in absences)])
-    return Incident(
+    incident = Incident(
         id=_make_id(at, subjects[0]),
         at=at,
         until=until,
@@ -220,6 +249,7 @@ def make_incident(host: Host, status: ClusterStatus, trouble: tuple[ClusterEvent
         notes=(*(f"{node}: {text}" for node, text in log.problems.items()), *([problem] if problem else [])),
         holders=(access.here,),
     )
+    return boots.with_boots(incident, entries, now, host.wall_clock())
 
 
 def _list_members(status: ClusterStatus) -> tuple[str, ...]:

@@ -10,6 +10,7 @@ from kvmha.cluster.downtime import drill_store, outage_history
 from kvmha.features.metrics.samples import Samples
 from kvmha.host import CommandError, Host
 from kvmha.policy.migration_prediction import RESULTS
+from kvmha.policy.recovery.outage_end import NOT_YET
 from kvmha.policy.recovery.recovery_objectives import MeasuredRecovery
 from kvmha.policy.values.histogram import OUTAGE_BOUNDS_S, make_histogram
 from kvmha.resources.virtual_domain import started_domains
@@ -169,7 +170,9 @@ def add_outages(outages: Iterable[MeasuredRecovery], samples: Samples) -> None:
     for outage in outages:
         cause = "failure" if outage.drill == outage_history.REAL_FAILURE else outage.drill
         counts[outage.guest, cause] = counts.get((outage.guest, cause), 0) + 1
-        seconds.setdefault(outage.guest, []).append(outage.seconds)
+        # A histogram cannot take a value back.
+        if outage.ended_by != NOT_YET:
+            seconds.setdefault(outage.guest, []).append(outage.seconds)
     for (guest, cause), count in counts.items():
         samples.add("kvmha_outages_total", count, guest, cause)
     for guest, durations in seconds.items():

@@ -22,7 +22,11 @@ HELPED_S = 900.0
 VERSION = "1"
 
 ANSWERED_FILE = "VirtualDomain-answered"
-"""The state file with ``digest_probes`` of the probes that have last ``answered`` on this node. It outlives a stop."""
+"""The state file with ``digest_probes`` of the probes that have last ``answered`` on this node. It outlives a stop.
+While a guest boots, it also has the mark of ``first_answer``."""
+
+FAILING_FILE = "VirtualDomain-service"
+"""The state file of a service that fails."""
 
 
 def select_probes(address: str, scripts: str) -> tuple[str, ...]:

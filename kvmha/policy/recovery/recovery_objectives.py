@@ -10,6 +10,7 @@ from typing import Final, Literal
 
 from kvmha.policy.guests.guest_needs import GuestNeeds
 from kvmha.policy.protection import GuestProtection
+from kvmha.policy.recovery.outage_end import ANSWERS, NOT_YET, START, UNSEEN, UNTIL_IT_RUNS, OutageEnd, format_length
 from kvmha.policy.values.median import median
 from kvmha.record import Record
 
@@ -38,6 +39,9 @@ class MeasuredRecovery(Record):
     at: float
     """Seconds since the epoch."""
     drill: str
+    ended_by: OutageEnd = START
+    lost_node: str = ""
+    """Of a real failure."""
 
 
 class RecoveryObjective(Record):
@@ -49,6 +53,7 @@ class RecoveryObjective(Record):
     limit_s: float | None
     last_s: float | None = None
     median_s: float | None = None
+    """Of the outages that an answer has ended; without any, of those until it runs."""
     count: int = 0
     age_s: float | None = None
     """Of the last measurement."""
@@ -60,6 +65,13 @@ class RecoveryObjective(Record):
     """What can be saved of its own boot."""
     wait: str = ""
     """How much of the predicted time it waits for which guests."""
+    ended_by: OutageEnd | None = None
+    """What has ended the last outage."""
+
+    @property
+    def last(self) -> str:
+        """The length of the last outage in words."""
+        return "-" if self.last_s is None else format_length(self.last_s, self.ended_by or START)
 
 
 def find_boot_savings(needs: GuestNeeds | None, boot_s: float | None) -> tuple[str, ...]:
@@ -89,13 +101,16 @@ def compare_recoveries(
 
 def _compare_recovery(guest: GuestProtection, measured: list[MeasuredRecovery], now: float) -> RecoveryObjective:
     last = measured[-1] if measured else None
+    answered = [recovery.seconds for recovery in measured if recovery.ended_by in ANSWERS]
+    lengths = answered or [recovery.seconds for recovery in measured if recovery.ended_by == START]
     entry = RecoveryObjective(
         guest=guest.name,
         foretold_s=guest.usual_s,
         limit_s=guest.limit_s,
         wait=guest.wait,
         last_s=last.seconds if last is not None else None,
-        median_s=round(median([recovery.seconds for recovery in measured]), 2) if measured else None,
+        median_s=round(median(lengths), 2) if lengths else None,
+        ended_by=last.ended_by if last is not None else None,
         count=len(measured),
         age_s=now - last.at if last is not None else None,
     )
@@ -109,14 +124,21 @@ def _judge_recovery(entry: RecoveryObjective, guest: GuestProtection) -> tuple[R
         return NOT_PROMISED, why if entry.foretold_s is None else ""
     if entry.foretold_s is not None and entry.foretold_s > entry.limit_s:
         return BREAKS, f"it would take {entry.foretold_s:.1f} s with the present configuration"
-    if entry.last_s is not None and entry.last_s > entry.limit_s:
-        return BREAKS, f"the last time it took {entry.last_s:.1f} s"
+    is_late = entry.last_s is not None and entry.last_s > entry.limit_s
+    if entry.ended_by == NOT_YET:
+        return BREAKS if is_late else UNKNOWN, f"its service has not answered for {entry.last_s:.1f} s"
+    if is_late:
+        return BREAKS, f"the last time it took {entry.last}"
     if entry.foretold_s is None:
         return (BREAKS, why) if guest.is_within is False else (UNKNOWN, why or "nothing is predicted")
     if entry.last_s is None:
         return KEEPS, "as predicted; never measured"
+    if entry.ended_by == UNSEEN:
+        return UNKNOWN, "the last time it was stopped or moved before its service answered"
     if entry.last_s > CONTRADICTION_RATIO * entry.foretold_s:
         return KEEPS, f"measured {entry.last_s / entry.foretold_s:.1f} times the prediction"
+    if entry.ended_by == START:
+        return KEEPS, f"measured only {UNTIL_IT_RUNS}; a service.probe or a guest agent would time its boot too"
     return KEEPS, "as predicted and as measured"
 
 

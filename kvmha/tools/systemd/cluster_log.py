@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Mapping
+from typing import Any
 
 from kvmha.host import system_log
 from kvmha.record import Record
@@ -126,6 +127,8 @@ RETURNED = "returned"
 QUORUM_LOST = "quorum lost"
 QUORUM_BACK = "quorum back"
 STOP_ASKED = "stop asked"
+ANSWERED = "answered"
+NOT_ASKED = "not asked"
 
 
 class LogLine(Record):
@@ -171,6 +174,10 @@ class ClusterEvent(Record):
     interval_ms: int = 0
     """Of a recurring monitor."""
     reason: str = ""
+    awaited: str = ""
+    """Of a guest's start and of its first answer: ``service`` or ``guest agent``; empty if it has neither."""
+    boot_s: float = 0.0
+    """From the start to that answer."""
 
 
 _SENTENCES = (
@@ -212,6 +219,12 @@ _TROUBLE = (
 _AGENT = re.compile(r"VirtualDomain\((?P<subject>.+)\)")
 """The name by which our agent of a guest writes to the journal."""
 
+_AGENT_SENTENCES = (
+    (AGENT_STARTED, re.compile(r"started .*?(?:; waiting for its (?P<awaited>service|guest agent))?")),
+    (ANSWERED, re.compile(r"its (?P<awaited>service|guest agent) answers (?P<boot_s>\d+\.\d) s after the start")),
+    (NOT_ASKED, re.compile(r"its (?P<awaited>service|guest agent) cannot be asked: .*")),
+)
+
 
 def parse_line(line: str) -> LogLine | None:
     """Return one line of the journal's JSON; None if it cannot be parsed."""
@@ -246,19 +259,25 @@ def parse_event(line: str) -> ClusterEvent | None:
     return event_of(log_line) if log_line is not None else None
 
 
+def _agent_event_of(line: LogLine, guest: str) -> ClusterEvent | None:
+    for kind, sentence in _AGENT_SENTENCES:
+        if match := sentence.fullmatch(line.text):
+            boot_s = float(match.groupdict().get("boot_s", 0.0))
+            awaited = match["awaited"] or ""
+            return ClusterEvent(at=line.at, kind=kind, subject=guest, text=line.text, awaited=awaited, boot_s=boot_s)
+    return None
+
+
 def event_of(line: LogLine) -> ClusterEvent | None:
     """Return the event that a line tells, or None."""
     agent = _AGENT.fullmatch(line.by)
     if agent is not None:
-        is_start = line.text.startswith("started ")
-        return (
-            ClusterEvent(at=line.at, kind=AGENT_STARTED, subject=agent["subject"], text=line.text) if is_start else None
-        )
+        return _agent_event_of(line, agent["subject"])
     for kind, sentence in (*_SENTENCES, *_TROUBLE):
         match = sentence.search(line.text)
         # The fencer says so of a node whose fencer has ended, too; the controller, of a node that is gone.
         if match and not (kind in (LOST, RETURNED) and line.by == "pacemaker-fenced"):
-            parts = {name: value or "" for name, value in match.groupdict().items()}
+            parts: dict[str, Any] = {name: value or "" for name, value in match.groupdict().items()}
             interval_ms = int(parts.pop("interval_ms", 0))
             if kind in (QUORUM_LOST, QUORUM_BACK):
                 parts["node"] = line.node

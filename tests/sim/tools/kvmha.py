@@ -21,7 +21,7 @@ MAKE_A_HOST = (
     "resources.drbd.before_resync", "alert.after_fencing",
     "resources.drbd.fence_peer", "resources.drbd.split_brain_mark",
     "resources.virtual_domain.libvirt_hook", "nodes.fencing_request", "resources.drbd.before_stop",
-    "alert.frozen_guest", "features.reconcile.has_work",
+    "alert.frozen_guest", "resources.virtual_domain.starting.first_answer", "features.reconcile.has_work",
 )  # fmt: skip
 """The modules in which a process begins with ``Host()``."""
 

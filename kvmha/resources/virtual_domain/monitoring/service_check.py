@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from kvmha.policy.guests.guest import GuestIdentity
     from kvmha.resources.virtual_domain import VirtualDomain
 
-STATE_FILE = "VirtualDomain-service"
+STATE_FILE = service_check.FAILING_FILE
 """Exists while the service fails. Of the process ``pid``: ``began``, the first failure, by the wall clock; ``since``,
 the first of those without another cause, by the node's own; ``status_at`` and ``status_changes``, of libvirt's status
 file; ``outcome``. ``restarts`` outlives the process, for a node without a cluster."""
@@ -75,8 +75,10 @@ class ServiceCheck:
             return self._judge_failure(finding)
         if finding.code == codes.DEGRADED:
             self._run.pop("since", None)
-        else:
-            self._note_answer()
+        elif "awaited" in self._note_answer():
+            from kvmha.resources.virtual_domain.starting import first_answer
+
+            first_answer.note_answer(self._agent, self._pid)
         if self._stored:
             self._store(is_over=finding.code == codes.SUCCESS)
         return finding
@@ -135,12 +137,14 @@ class ServiceCheck:
         noted = state_file.read(self._host, service_check.ANSWERED_FILE, self._agent.env.instance)
         return noted.get("answered") == self._digest
 
-    def _note_answer(self) -> None:
-        """Note that the probes are right; kvmha cluster watch tells the other nodes."""
-        if not self._has_answered_here():
+    def _note_answer(self) -> dict[str, str]:
+        """Note that the probes are right, and return what was noted; kvmha cluster watch tells the other nodes."""
+        noted = state_file.read(self._host, service_check.ANSWERED_FILE, self._agent.env.instance)
+        if noted.get("answered") != self._digest:
             with contextlib.suppress(OSError):
-                values = {"answered": self._digest}
+                values = {**noted, "answered": self._digest}
                 state_file.write(self._host, service_check.ANSWERED_FILE, self._agent.env.instance, values)
+        return noted
 
     def _find_doubt_of_probe(self) -> str:
         """Return why the probe itself may be wrong; nothing if it has answered on any node."""

@@ -43,7 +43,7 @@ def test_a_protected_cluster_with_its_guests_and_their_times():
     assert "Cluster demo well" in text
     assert "n1 online web1" in text
     predicted = content().status.guests[0].usual_s
-    assert f"web1 running {predicted:.1f} s 12.5 s 30.0 s" in text
+    assert f"web1 running {predicted:.1f} s 12.5 s until it runs 30.0 s" in text
     assert "2027-01-15 07:00 web1 a real failure 12.5 s" in text
 
 
