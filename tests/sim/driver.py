@@ -66,8 +66,6 @@ class Case:
     """Whether its manual has the exit code 2 for a failure, and not for a refusal."""
     then: Callable | None = None
     """Called with the world when the case is done, and before the last checks: to switch its nodes on, for example."""
-    ends_trouble: bool = False
-    """Whether it begins with one that only this command ends, and that ``recovery.list_troubles`` cannot see."""
     spared: str = ""
     """A pattern of the points that are not tried, as the manual promises another outcome for them."""
     points: int = 60
@@ -191,7 +189,7 @@ class Run:
         point = self.point
         before = invariants.describe_state(world)
         # Such as a split brain, or a loss to accept: only this command can end them.
-        awaiting_decision = case.ends_trouble or recovery.list_troubles(world)
+        awaiting_decision = recovery.list_troubles(world)
         up_before = remedies.list_nodes_up(world)
         world.on_step, self.command = self._on_step, start(world, case)
         done = finish(world, self.command)

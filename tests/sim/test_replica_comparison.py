@@ -18,10 +18,11 @@ from tests.sim.guests import END, REWIND, STOP
 from tests.sim.large_pair import DISK, MARKS, large_pair, read_marks, write
 from tests.sim.moments import held, held_at_call
 from tests.sim.pair import NODES, edit_cib, pair, replica, snapshots
-from tests.sim.refusals import assert_refused
+from tests.sim.refusals import assert_refused, kill_before
 from tests.sim.test_needless_restarts import alerts
 from tests.sim.tools import timers
 from tests.sim.verbs.backups import pair_with_backup, run
+from tests.sim.verbs.pair import LATER, is_verified, with_difference
 from tests.sim.week import bring_back, lose
 
 TIMER = "kvmha-drbd-verify.timer"
@@ -140,6 +141,35 @@ def test_a_replica_that_is_being_mended_starts_no_guest():
     assert "web1" not in invariants.find_places(world)
     bring_back(world, "n1")
     assert read_marks(world, "n1") == read_marks(world, "n2") == MARKS
+
+
+@pytest.mark.parametrize("step", ["drbdadm create-md", "drbdadm adjust"])
+def test_the_watch_continues_a_killed_mend(step):
+    world = with_difference()
+    kill_before(world, f"drbd mend {DISK}", step)
+    assert not replica(world, "n2", DISK).lower
+    world.sleep(60)
+    world.settle()
+    assert is_verified(world)
+
+
+def test_the_watch_leaves_a_mend_to_its_living_command():
+    world = with_difference()
+    with held(world, f"drbd mend {DISK}", "drbdadm create-md", node="n2") as command:
+        world.sleep(45)
+        assert not replica(world, "n2", DISK).lower
+        assert "another command mends it" in world.kvmha("n1", f"drbd mend {DISK}", rc=2).err
+    assert command.done.rc == 0
+
+
+@pytest.mark.forged("a replica lacks data")
+def test_the_watch_overwrites_no_replica_that_a_killed_mend_had_not_detached():
+    world = timers.stop(with_difference(), TIMER)
+    kill_before(world, f"drbd mend {DISK}", "drbdadm detach")
+    world.sleep(60)
+    assert LATER not in replica(world, "n2", DISK).lower.records
+    assert "mend_source" not in invariants.find_partitions(world)[0].cib.text
+    assert [level for level, _said in find_points(world)] == ["bad"]
 
 
 # ---------------------------------------------------------------- every month

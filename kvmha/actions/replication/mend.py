@@ -1,14 +1,15 @@
 """End the differences that a comparison has found, by a resync from the replica with the right data.
 
 Invariant: the other replicas have no disk, or are Inconsistent, from the first step on. So whatever interrupts it, no
-guest starts on them, and DRBD never copies from them.
+guest starts on them, and DRBD never copies from them. The comparison's record names the source of a mend that
+detaches a replica, so that the watch can continue it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
-from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.command_frame.frame import Operation, operate
 from kvmha.actions.pools import new_replica
 from kvmha.actions.pools.drbd_node import DrbdNode
 from kvmha.actions.replication import verify
@@ -16,14 +17,16 @@ from kvmha.cluster.description import primary_role
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError, no_such
 from kvmha.host import Host
+from kvmha.nodes import lock
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.cluster.claims import READ
 from kvmha.policy.disks.pools import PoolDisk
 from kvmha.policy.drbd import replica_comparison
 from kvmha.policy.drbd.replica import CONNECTED, DISKLESS, PRIMARY
 from kvmha.policy.drbd.replica_comparison import ReplicaComparison
-from kvmha.remedy import about, advise, join
+from kvmha.remedy import about, advise, join, with_remedy
 from kvmha.resources.drbd.local_replica import LocalReplica
+from kvmha.store.files import CLUSTER_LOCKS
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm
 from kvmha.tools.drbd import commands
@@ -66,17 +69,56 @@ def mend(
         if source in last.lacking_kib:
             confirm(f"The data of {resource} that only {', '.join(targets)} has will be lost.")
         say(f"{resource}: {'would copy' if is_dry_run else 'copying'} from {source} to {', '.join(targets)}")
+        disk = pool_disks.read(live).get(resource)
+        if disk is not None and not is_dry_run:
+            _hold_lock(operation, disk)
         if operation.proceed():
             access = NodeAccess(host, local.node)
-            disk = pool_disks.read(live).get(resource)
             if disk is not None and last.lacking_kib.keys() - {source}:
                 _remove_snapshots(access, disk, source, sorted(last.lacking_kib.keys() - {source}), say)
             if disk is not None and not commands.is_version_9(local.replica):
+                verify.store_result(host, resource, last.replace(mend_source=source))
                 _renew_metadata(access, disk, source, *targets)
             else:
                 _invalidate(access.host_of(source), resource, targets)
             verify.store_result(host, resource, ReplicaComparison())
     return source
+
+
+def is_under_way(access: NodeAccess, disk: PoolDisk) -> bool:
+    """Tell whether a mend of a disk runs on one of its nodes. Raises CommandError."""
+    return any(lock.is_held_on(access, node, f"{CLUSTER_LOCKS.path}/{_name_lock(disk)}") for node in disk.nodes)
+
+
+def continue_mend(host: Host, disk: PoolDisk, say: Callable[[str], None]) -> None:
+    """Attach this node's replica, if a dead mend has left it detached. Raises UserError, CommandError.
+
+    One that is attached may have served a guest since, so the choice of the source is a person's again.
+    """
+    guests = list_guests(LiveCluster(host).records, disk.name)
+    with operate(host, "drbd mend", *guests, kind=READ, details=disk.name, is_background=True) as operation:
+        _hold_lock(operation, disk)
+        last = comparisons.read(operation.check_unfinished(LiveCluster(host).document).records).get(disk.name)
+        if last is None or not last.mend_source:
+            return
+        local = LocalReplica(host, disk.name)
+        if local.replica.volumes[0].disk != DISKLESS or local.replica.is_promoted:
+            say(about(disk.name, with_remedy("its mend was interrupted", advise(f"kvmha drbd mend {disk.name}"))))
+            verify.store_result(host, disk.name, last.replace(mend_source=""))
+            return
+        _choose_source(local, last, last.mend_source, guests)
+        operation.proceed()
+        _renew_metadata(NodeAccess(host, local.node), disk, last.mend_source, local.node)
+        verify.store_result(host, disk.name, ReplicaComparison())
+        say(f"{disk.name}: its interrupted mend goes on, and copies from {last.mend_source} to {local.node}")
+
+
+def _name_lock(disk: PoolDisk) -> str:
+    return f"mend-{disk.name}"
+
+
+def _hold_lock(operation: Operation, disk: PoolDisk) -> None:
+    operation.hold_lock(_name_lock(disk), disk.nodes, about(disk.name, "another command mends it"))
 
 
 def _list_nodes(local: LocalReplica) -> list[str]:

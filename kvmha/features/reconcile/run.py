@@ -154,6 +154,7 @@ def list_steps(
         partial(replicas.outdate_absent_peers, live, saying("absent replica")),
         partial(replicas.remove_snapshots, live, saying("removed snapshot")),
         partial(replicas.catch_up, live, say),
+        partial(replicas.continue_mends, live, retries, say),
         partial(own_reports.record_disks, live, facts),
         partial(networks.publish_and_rank, live, facts, say),
         partial(lost_redundancy.report_redundancy, live, facts.cut_networks, say),

@@ -35,6 +35,8 @@ class ReplicaComparison(Record):
     failed_at: float = 0.0
     trouble: str = ""
     """When and why a later one did not end."""
+    mend_source: str = ""
+    """The node from which a mend copies, from before it detaches the other replica until that is attached again."""
 
     @property
     def is_harmful(self) -> bool:

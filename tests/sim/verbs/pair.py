@@ -211,7 +211,7 @@ CASES = [
     ),
     _case(f"drbd verify {VDA}", is_verified, points=10),
     # Until the copy has ended, the data are on n1 only.
-    _case(f"drbd mend {VDA}", is_verified, with_difference, points=10, ends_trouble=True, spared="^power cut of n1 "),
+    _case(f"drbd mend {VDA}", is_verified, with_difference, points=10, spared="^power cut of n1 "),
     # Until the copy has ended, the kept data are on n2 only, and the guest must not start from those of n1.
     _case(
         f"drbd heal {VDA} --discard n1 --confirm {VDA}", lambda world: is_replicated(world, VDA), with_split_brain,
