@@ -120,6 +120,7 @@ due:
   packaging/systemd/kvmha-watch.timer: 1
 
 shown:
+  kvmha/cli/monitoring/report.py: 1
   kvmha/actions/backup_store/cluster_files.py: 1
   kvmha/actions/command_frame/claims.py: 1
   kvmha/actions/command_frame/frame.py: 4

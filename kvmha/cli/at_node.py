@@ -51,6 +51,7 @@ CALLS = {
     "ping": "kvmha.nodes.calls",
     "pool-used-parts": "kvmha.actions.pools.used_parts",
     "pool-users": "kvmha.actions.pools.disk_users",
+    "report-records": "kvmha.features.report.node_records",
     "rto-outages": "kvmha.actions.status.recovery_limits",
     "tasks-list": "kvmha.actions.command_frame.cluster_tasks",
 }

@@ -55,6 +55,7 @@ VERBS = {
     "preflight": "check whether a guest can move, and what it takes",
     "quorum": "show which part of a split cluster has quorum",
     "replay": "make a decision again from its recorded inputs",
+    "report": "show the availability, outages, backups and drills of a period",
     "rto": "show each guest's recovery time, predicted and measured",
     "site": "keep site replicas at a second site, rehearse them, and switch to them",
     "snapshot": "make, list and restore local snapshots of guests",
@@ -71,7 +72,7 @@ GROUPS = {
     "every day": ("status", "guest", "disk", "image", "pool", "migrate", "backup", "snapshot", "tasks", "log"),
     "hosts": ("drain", "undrain", "balance", "update", "host", "node"),
     "the cluster": ("cluster", "drbd", "site", "adopt", "install-agents", "export"),
-    "what has happened": ("incidents", "alerts", "decisions", "replay", "metrics", "double-run"),
+    "what has happened": ("report", "incidents", "alerts", "decisions", "replay", "metrics", "double-run"),
     "test and predict failures": ("fence", "drill", "rto", "whatif", "preflight", "quorum", "survivor", "lab"),
 }
 """The verbs in the order in which ``kvmha --help`` lists them."""

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime
 import re
 
+from kvmha.errors import UserError
+from kvmha.policy.values.units import parse_duration
 from kvmha.record import Record
+from kvmha.remedy import about
 
 # A sign right after the date is a zone only if it cannot be the dash before a time.
 TIME = re.compile(
@@ -45,6 +49,23 @@ def parse_period(text: str) -> Period:
         return Period(start=start.timestamp(), ends=tuple(sorted(ends)))
     except (OverflowError, OSError):
         raise ValueError(text) from None
+
+
+def parse_past(option: str, text: str, *, now: float, is_end: bool = False) -> float:
+    """Return a time in seconds since the epoch, from an age or a date. Raises UserError.
+
+    With ``is_end``, a date without a time includes that day, up to now.
+    """
+    with contextlib.suppress(ValueError):
+        return max(now - parse_duration(text.strip()), 0.0)
+    try:
+        period = parse_period(text)
+    except ValueError:
+        expected = "30m, 1h, 2d, or a date such as 2026-12-24"
+        raise UserError(about(option, f"not a time: {text or 'nothing'} (expected {expected})")) from None
+    if period.start > now:
+        raise UserError(about(option, f"in the future: {text}"))
+    return max(min(period.ends[0], now) if is_end and ":" not in text else period.start, 0.0)
 
 
 def _read_zone(match: re.Match[str]) -> datetime.timezone | None:

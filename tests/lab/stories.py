@@ -14,7 +14,7 @@ STORIES = {
     "lab/test_cold_start.py::test_a_blackout": "cluster shutdown, cluster start",
     "lab/test_disks.py::test_disks_are_added": "disk add, disk list, disk move, disk remove",
     "lab/test_drill.py::test_a_power_cut_is": (
-        "drill run, drill report, drill history, fence prove, whatif, rto, incidents"
+        "drill run, drill report, drill history, fence prove, whatif, rto, incidents, report"
     ),
     "lab/test_drill.py::test_what_may_not_be": "drill list, drill plan",
     "lab/test_guest_clone.py::test_a_running_guest_is_copied": "guest clone",

@@ -137,6 +137,14 @@ def test_a_power_cut_is_fenced_measured_and_reported(drill, build):
     reports = json.loads(cluster.run("n3", "kvmha", "incidents", "--json").out)
     assert [each["title"] for each in reports if each["title"].startswith(f"{TARGET} was fenced; ")], reports
 
+    since = f"{int(cluster.host.wall_clock() - outcome['begun_at']) + 1}s"
+    report = json.loads(cluster.run("n3", "kvmha", "report", "--since", since, "--json", timeout=200).out)
+    (build / "report.json").write_text(json.dumps(report, indent=2))
+    (own,) = [each for each in report["guests"] if each["name"] == drill.guest]
+    assert 0 < own["recorded_availability"] < 100, "the journals tell when it ran"
+    assert "power-cut" in [outage["drill"] for outage in own["outages"]]
+    assert outcome["id"] in [each["id"] for each in report["drills"]]
+
 
 @pytest.mark.slow
 @pytest.mark.skipif(browser.why_not() is not None, reason=str(browser.why_not()))

@@ -21,8 +21,8 @@ CHANGE_NO_CLUSTER = {
     "drbd sync", "drill list", "drill plan", "drill report", "drill history", "export", "guest list", "guest show",
     "guest bridges", "guest nic list",
     "guest console", "guest load", "guest log", "host check", "incidents", "install-agents", "lab", "log", "metrics",
-    "pool list", "preflight", "quorum", "replay", "rto", "site status", "status", "update plan", "update status",
-    "snapshot list", "tasks", "whatif", "image list",
+    "pool list", "preflight", "quorum", "replay", "report", "rto", "site status", "status", "update plan",
+    "update status", "snapshot list", "tasks", "whatif", "image list",
 }  # fmt: skip
 """They read, or write files for people on one machine."""
 

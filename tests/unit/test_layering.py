@@ -27,6 +27,7 @@ FEATURES = {
     "features.migration",
     "features.power",
     "features.reconcile",
+    "features.report",
     "features.restore",
     "features.site",
     "features.snapshots",

@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import argparse
-import contextlib
 import json
 import re
 import sys
 
 from kvmha.cli import output
-from kvmha.cli.times import parse_period
+from kvmha.cli.times import parse_past
 from kvmha.cluster.state.guest_log import select_guest_lines
 from kvmha.errors import UserError, no_such
 from kvmha.host import Host, dates
 from kvmha.nodes import journals
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.members import read_node_names
-from kvmha.policy.values.units import parse_duration
 from kvmha.record import plain
 from kvmha.tools.systemd.cluster_log import LogLine
 
@@ -29,7 +27,7 @@ ORDER = re.compile(r"\b(?:Initiating \w+ operation|Requesting local execution of
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Print the lines of all nodes that can be reached, and name the others."""
-    since = parse_since(args.since, now=host.wall_clock())
+    since = parse_past("--since", args.since, now=host.wall_clock())
     if args.guest is not None and not args.guest.strip():
         raise UserError("--guest: no name given")
     access = NodeAccess(host)
@@ -49,20 +47,6 @@ def run(args: argparse.Namespace, host: Host) -> int:
     for node, problem in log.problems.items():
         print(f"kvmha: {node}: {problem}", file=sys.stderr)
     return INCOMPLETE if log.problems else 0
-
-
-def parse_since(text: str, *, now: float) -> float:
-    """Return a time in seconds since the epoch, from an age or a local date. Raises UserError."""
-    with contextlib.suppress(ValueError):
-        return max(now - parse_duration(text.strip()), 0.0)
-    try:
-        at = parse_period(text).start
-    except ValueError:
-        expected = "30m, 1h, 2d, or a date such as 2026-12-24"
-        raise UserError(f"--since: not a time: {text or 'nothing'} (expected {expected})") from None
-    if at > now:
-        raise UserError(f"--since: in the future: {text}")
-    return max(at, 0.0)
 
 
 def format_line(line: LogLine) -> str:

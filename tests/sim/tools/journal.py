@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
+import re
 import sys
 
-from kvmha.host import system_log
+from kvmha.host import dates, system_log
 from tests.sim.programs import NotPlayed, program
 from tests.sim.tools.sh import become, parse_options
 from tests.sim.tools.units import complete_name
@@ -75,10 +76,20 @@ def _is_selected(fields, matches):
     return any(all([name, fields.get(name)] in pairs for name, _value in pairs) for pairs in alternatives)
 
 
+def _list_boots(node):
+    """Print the present boot alone: the entries do not tell theirs."""
+    now = node.wall_clock()
+    times = (f"Day {dates.format_utc(at)} UTC" for at in (now - (node.world.clock - node.booted_at), now))
+    sys.stdout.write(f"IDX BOOT ID FIRST ENTRY LAST ENTRY\n  0 {node.boots:032x} {' '.join(times)}\n")
+
+
 @program("journalctl")
 def journalctl(process):
+    if process.argv[1:] == ("--list-boots", "--utc", "--no-pager"):
+        _list_boots(process.node)
+        return
     options, matches = parse_options(
-        process, "since= lines= output= output-fields= identifier= unit= follow all no-pager"
+        process, "since= lines= output= output-fields= identifier= unit= grep= reverse follow all no-pager"
     )
     matches += [word.replace("--identifier", "SYSLOG_IDENTIFIER") for word in process.argv if "--identifier=" in word]
     matches += [f"_SYSTEMD_UNIT={complete_name(options['unit'])}"] if "unit" in options else []
@@ -92,7 +103,9 @@ def journalctl(process):
         chosen = [
             each for each in (_describe(entry) for entry in entries if entry[0] >= since) if _is_selected(each, matches)
         ]
-        for fields in chosen[max(len(chosen) - int(count), 0) :] if count else chosen:
+        chosen = [each for each in chosen if re.search(options.get("grep", ""), each["MESSAGE"])]
+        chosen = chosen[max(len(chosen) - int(count), 0) :] if count else chosen
+        for fields in reversed(chosen) if "reverse" in options else chosen:
             sys.stdout.write((json.dumps(fields) if options["output"] == "json" else fields["MESSAGE"]) + "\n")
 
     show(log, count)

@@ -8,7 +8,7 @@ import time
 import pytest
 
 from kvmha.cli.main import main
-from kvmha.cli.monitoring import log
+from kvmha.cli.times import parse_past
 from kvmha.errors import UserError
 from kvmha.nodes import journals
 from kvmha.nodes.journals import NodeClocks
@@ -141,19 +141,19 @@ def test_a_journal_that_is_cut_is_said(host, capsys, monkeypatch):
     ("text", "at"), [("90s", NOW - 90), ("30m", NOW - 1800), ("2d", NOW - 172_800), ("999999999d", 0.0)]
 )
 def test_an_age_is_counted_from_now(text, at):
-    assert log.parse_since(text, now=NOW) == at
+    assert parse_past("--since", text, now=NOW) == at
 
 
 @pytest.mark.parametrize("text", ["2026-12-24", "2026-12-24 18:30", "2026-12-24T18:30:05"])
 def test_a_date_is_that_of_this_machine(text):
-    at = time.strftime("%Y-%m-%dT%H:%M:%S", time.localtime(log.parse_since(text, now=NOW)))
+    at = time.strftime("%Y-%m-%dT%H:%M:%S", time.localtime(parse_past("--since", text, now=NOW)))
     assert at.startswith(text.replace(" ", "T"))
 
 
 @pytest.mark.parametrize("text", ["2030-01-01", "-5m", "1 year", "1h30m", "2026-13-01", "²h"])
 def test_what_is_no_time_that_has_passed_is_refused(text):
     with pytest.raises(UserError, match="--since"):
-        log.parse_since(text, now=NOW)
+        parse_past("--since", text, now=NOW)
 
 
 def test_under_json_a_refusal_is_json_too(host, capsys):

@@ -9,8 +9,7 @@ import time
 import pytest
 
 from kvmha.cli.backups import backup_choice
-from kvmha.cli.monitoring import log
-from kvmha.cli.times import parse_period
+from kvmha.cli.times import parse_past, parse_period
 
 DAY = calendar.timegm((2026, 12, 25, 0, 0, 0))
 HALF_PAST_ONE = DAY + 13.5 * 3600
@@ -42,7 +41,7 @@ def an_hour_east(monkeypatch):
     ],
 )
 def test_each_option_reads_a_time_alike(text, start, length_s):
-    assert log.parse_since(text, now=2 * DAY) == start
+    assert parse_past("--since", text, now=2 * DAY) == start
     assert backup_choice.parse_until(text) == (pytest.approx(start + length_s - 0.001, abs=1e-4),)
 
 
