@@ -1,11 +1,13 @@
 """The one record for what is wrong, whoever has found it: a check, a preflight, admission, a gate, or the status.
 
-Code branches on ``code``, ``level`` and ``blocks``; people read ``said`` and ``remedy``.
+Code branches on ``code``, ``level`` and ``blocks``; people read ``said`` and ``remedy``. In JSON each reporter keeps
+the keys that scripts and stored files know: the record that holds its problems names them in ``_problem_keys``.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from kvmha.record import Record
 from kvmha.remedy import Remedy, remedies_of
@@ -21,6 +23,30 @@ Part = Literal[
 ]
 """What can be broken. An earlier one may explain a later one."""
 
+Severity = Literal["error", "warning", "note"]
+SEVERITIES: dict[Level, Severity] = {BAD: "error", REDUCED: "warning", WELL: "note"}
+"""The levels in the words of the checks and of whatif, the gravest first."""
+
+EFFECTS: dict[Level, str] = {
+    BAD: "rules it out",
+    REDUCED: "forbids a live move",
+    UNKNOWN: "depends on the target",
+    WELL: "allows",
+}
+"""The same in the words of a preflight."""
+
+LEVELS = {word: level for level, word in (*SEVERITIES.items(), *EFFECTS.items())}
+
+POINT_KEYS = ("name", "level", "said", "remedy", "guests", "summary", "part", "subjects", "is_explained", "remedies")
+POOL_KEYS = ("level", "said", "remedy", "remedies")
+GATE_KEYS = ("name", "is_open", "said", "remedy")
+BREACH_KEYS = ("rule", "subject", "said", "at")
+CAUTION_KEYS = ("code", "severity", "subject", "said")
+PLACEMENT_KEYS = ("code", "subject", "place", "numbers", "said")
+PREFLIGHT_KEYS = ("code", "effect", "said", "numbers")
+
+_MEANINGS = {"name": "code", "rule": "code", "place": "node", "is_open": "is_well"}
+
 
 class Problem(Record):
     """One thing that is wrong. With the level WELL it is a note, or says that a check has passed."""
@@ -31,6 +57,12 @@ class Problem(Record):
     said: str
     remedy: str = ""
     """What to do, or which command tells more; empty if all is well, or if the sentence says it itself."""
+    subject: str = ""
+    """What it is about: a guest, a device, a setting, a place in a file."""
+    node: str = ""
+    numbers: Mapping[str, float] = {}
+    at: float = 0.0
+    """When it was seen, where that matters."""
     guests: tuple[str, ...] = ()
     """The guests that it is about."""
     summary: str = ""
@@ -42,8 +74,18 @@ class Problem(Record):
     is_explained: bool = False
     """All that it says is among the causes, or follows from them."""
 
-    _json_keys = (("code", "name"),)
-    _json_properties = ("remedies",)
+    def __hash__(self) -> int:
+        return hash((self.code, self.subject, self.said))
+
+    def _to_json(self, problem_keys: tuple[str, ...]) -> dict[str, Any]:
+        return {key: getattr(self, _MEANINGS.get(key, key)) for key in problem_keys or POINT_KEYS}
+
+    @classmethod
+    def _from_json(cls, values: dict[str, Any]) -> dict[str, Any]:
+        fields = {_MEANINGS.get(key, key): value for key, value in values.items()}
+        if word := fields.pop("severity", "") or fields.pop("effect", ""):
+            fields["level"] = LEVELS.get(word, UNKNOWN)
+        return fields
 
     if not TYPE_CHECKING:
         # Goes with the name ProtectionPoint.
@@ -54,6 +96,21 @@ class Problem(Record):
     def remedies(self) -> tuple[Remedy, ...]:
         """The commands that ``remedy`` advises, and then those of ``said``."""
         return remedies_of(self.remedy, self.said)
+
+    @property
+    def is_well(self) -> bool:
+        """Nothing is wrong: a gate is open."""
+        return self.level == WELL
+
+    @property
+    def severity(self) -> Severity:
+        """The level as a check prints it."""
+        return SEVERITIES.get(self.level, "warning")
+
+    @property
+    def effect(self) -> str:
+        """The level as a preflight prints it."""
+        return EFFECTS[self.level]
 
     @property
     def name(self) -> str:

@@ -34,6 +34,8 @@ class Record:
     """Fields whose key in JSON is not their name, with that key: scripts and stored files keep their words."""
     _json_properties: tuple[str, ...] = ()
     """Properties that JSON has beside the fields."""
+    _problem_keys: tuple[str, ...] = ()
+    """The keys in JSON of the problems that it holds (``kvmha.problem``)."""
 
     def __init_subclass__(cls) -> None:
         own = (name for name in cls.__dict__.get("__annotations__", ()) if not name.startswith("_"))
@@ -68,6 +70,14 @@ class Record:
     def _values(self) -> tuple[Any, ...]:
         return tuple(getattr(self, name) for name in self._fields)
 
+    def _to_json(self, _problem_keys: tuple[str, ...]) -> dict[str, Any]:
+        keys = dict(self._json_keys)
+        return {keys.get(name, name): getattr(self, name) for name in self._fields + self._json_properties}
+
+    @classmethod
+    def _from_json(cls, values: dict[str, Any]) -> dict[str, Any]:
+        return values
+
     def replace(self, **changes: Any) -> Self:
         """Return a copy in which the named fields have new values."""
         own = self.__dict__
@@ -81,13 +91,12 @@ MESSAGE_AS_SAID = (("message", "said"),)
 """For ``_json_keys``: in JSON a message for people has the key ``said``."""
 
 
-def plain(value: object) -> Any:
+def plain(value: object, problem_keys: tuple[str, ...] = ()) -> Any:
     """Turn records, and what they hold, into the dicts and lists that JSON knows."""
     if isinstance(value, Record):
-        keys = dict(value._json_keys)
-        return {keys.get(name, name): plain(getattr(value, name)) for name in value._fields + value._json_properties}
+        return {key: plain(inner, value._problem_keys) for key, inner in value._to_json(problem_keys).items()}
     if isinstance(value, (list, tuple)):
-        return [plain(inner) for inner in value]
+        return [plain(inner, problem_keys) for inner in value]
     if isinstance(value, dict):
-        return {str(key): plain(inner) for key, inner in value.items()}
+        return {str(key): plain(inner, problem_keys) for key, inner in value.items()}
     return value

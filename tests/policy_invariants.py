@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from kvmha.policy.drbd.promotion import PromotionScore, PromotionScores
     from kvmha.policy.drbd.redundancy import Redundancy
     from kvmha.policy.drbd.replica import Peer, Replica
-    from kvmha.policy.drills.drill_gates import Gate
     from kvmha.policy.fencing.fencing_proof import PathProof
     from kvmha.policy.fencing.survivor import SurvivorDecision
     from kvmha.policy.migration.disk_copy_plan import DiskCopyContext, DiskCopyPlan
@@ -40,6 +39,7 @@ if TYPE_CHECKING:
     from kvmha.policy.recovery.failover import FailoverOutlook
     from kvmha.policy.recovery.recovery_objectives import RecoveryObjective
     from kvmha.policy.timing import TimeRange
+    from kvmha.problem import Problem
 
 
 def check_action_times(
@@ -88,9 +88,9 @@ def check_drain_plan(made: DrainPlan, movers: tuple[DrainGuest, ...], free_mib: 
     assert sorted(memory) == sorted([*(i.guest for i in made.items), *(r.guest for r in made.refusals)])
 
 
-def check_drill_gates(gates: tuple[Gate, ...], *, takes_node: bool, may_harm: bool = False) -> None:
+def check_drill_gates(gates: tuple[Problem, ...], *, takes_node: bool, may_harm: bool = False) -> None:
     """Raise AssertionError where a gate that must be checked is missing, or a closed one has no remedy."""
-    names = {gate.name for gate in gates}
+    names = {gate.code for gate in gates}
     assert {
         drill_gates.NODES,
         drill_gates.QUORUM,
@@ -102,7 +102,7 @@ def check_drill_gates(gates: tuple[Gate, ...], *, takes_node: bool, may_harm: bo
     assert not (takes_node or may_harm) or {drill_gates.ROOM, drill_gates.FENCING} <= names
     assert (drill_gates.PLACE in names) == takes_node
     for gate in gates:
-        assert gate.is_open or gate.remedy, f"{gate.name} is closed, and does not say what to do"
+        assert gate.is_well or gate.remedy, f"{gate.code} is closed, and does not say what to do"
 
 
 def check_dual_primary_rules(replica: Replica, other: Peer | None, refused: str | None) -> None:

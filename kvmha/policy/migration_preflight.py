@@ -18,7 +18,6 @@ from kvmha.policy.migration.migration_devices import (
     DEPENDS,
     FORBIDS,
     RULES_OUT,
-    MigrationReason,
     combine_reasons,
     judge_devices,
     make_reason,
@@ -41,6 +40,7 @@ from kvmha.policy.migration.preflight_context import (
 )
 from kvmha.policy.networks.vlan_bridges import find_needed
 from kvmha.policy.values.formats import format_mib
+from kvmha.problem import Problem
 from kvmha.remedy import about, advise, with_remedy
 
 __all__ = [
@@ -93,7 +93,7 @@ def judge_migration(view: PreflightContext) -> Preflight:
         *_path_reasons(view),
     ]
     # What rules a move out has the scheduler plan none, and says why.
-    if not any(reason.effect == RULES_OUT for reason in reasons):
+    if not any(reason.level == RULES_OUT for reason in reasons):
         reasons += _placement_reasons(view)
     ordered = sort_reasons(reasons)
     verdict = combine_reasons(ordered)
@@ -101,7 +101,7 @@ def judge_migration(view: PreflightContext) -> Preflight:
     return Preflight(guest=view.guest.name, source=source, target=view.target, verdict=verdict, reasons=ordered)
 
 
-def _cluster_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
+def _cluster_reasons(view: PreflightContext) -> Iterator[Problem]:
     guest = view.guest
     target = view.target
     place = next((node for node in view.places if node.name == target), None)
@@ -156,7 +156,7 @@ def _cluster_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
         yield make_reason("abort-restarts", DEPENDS, message)
 
 
-def _job_reasons(guest: MigratingGuest) -> Iterator[MigrationReason]:
+def _job_reasons(guest: MigratingGuest) -> Iterator[Problem]:
     """Return what libvirt does with the guest, or keeps of it, that stands against a move."""
     if guest.snapshots:
         message = (
@@ -178,7 +178,7 @@ def _job_reasons(guest: MigratingGuest) -> Iterator[MigrationReason]:
         yield make_reason("disk-busy", FORBIDS, message)
 
 
-def _placement_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
+def _placement_reasons(view: PreflightContext) -> Iterator[Problem]:
     guest = view.guest.name
     target = view.target
     placing = view.placing
@@ -214,7 +214,7 @@ def _placement_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
         yield make_reason(RETURNS, DEPENDS, message)
 
 
-def _target_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
+def _target_reasons(view: PreflightContext) -> Iterator[Problem]:
     there = view.there
     here = view.here
     target = view.target
@@ -247,7 +247,7 @@ def _target_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
             yield make_reason(code, DEPENDS, message, ours=ours, theirs=theirs)
 
 
-def _processor_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
+def _processor_reasons(view: PreflightContext) -> Iterator[Problem]:
     there = view.there
     target = view.target
     changes = view.there.cpu_changes
@@ -289,7 +289,7 @@ def _processor_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
         yield make_reason("cpu-ht", FORBIDS, message)
 
 
-def _capacity_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
+def _capacity_reasons(view: PreflightContext) -> Iterator[Problem]:
     guest = view.guest
     there = view.there
     target = view.target
@@ -317,7 +317,7 @@ def _capacity_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
             yield make_reason("steal", DEPENDS, message, percent=libvirt.steal_percent)
 
 
-def _device_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
+def _device_reasons(view: PreflightContext) -> Iterator[Problem]:
     there = view.there
     target = view.target
     known_bridges = there.bridges
@@ -331,7 +331,7 @@ def _device_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
             if device.name not in known_networks:
                 yield make_refusal("network-missing", f"{target}: no active network {device.name}")
             continue
-        if device.kind.startswith("cpu-") and reason.effect == DEPENDS and there.cpu in (SAME, MORE):
+        if device.kind.startswith("cpu-") and reason.level == DEPENDS and there.cpu in (SAME, MORE):
             continue
         if device.kind == "huge-pages" and there.free_pages_mib:
             continue
@@ -340,7 +340,7 @@ def _device_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
         yield reason
 
 
-def _disk_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
+def _disk_reasons(view: PreflightContext) -> Iterator[Problem]:
     for path, kind in sorted(view.local_files.items()):
         if path not in view.own_disks:
             message = (
@@ -382,7 +382,7 @@ def _disk_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
             yield make_reason("drbd-ready", ALLOWS, f"{disk.name}: connected, and UpToDate on {view.target}")
 
 
-def _network_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
+def _network_reasons(view: PreflightContext) -> Iterator[Problem]:
     if view.target not in view.cut_nodes:
         return
     usable = (node.name for node in view.places if node.is_online and not (node.is_standby or node.is_banned))
@@ -391,13 +391,13 @@ def _network_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
     yield make_reason("network-cut", RULES_OUT if has_other else DEPENDS, message)
 
 
-def _spanning_tree_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
+def _spanning_tree_reasons(view: PreflightContext) -> Iterator[Problem]:
     for bridge, delay_s in view.stp_delays_s.items():
         message = f"{view.target}: {bridge} runs spanning tree, which cuts {view.guest.name} off for up to {delay_s} s"
         yield make_reason("spanning-tree", DEPENDS, message, seconds=delay_s)
 
 
-def _path_reasons(view: PreflightContext) -> Iterator[MigrationReason]:
+def _path_reasons(view: PreflightContext) -> Iterator[Problem]:
     guest = view.guest
     yield from migration_path.judge_path(
         view.path,

@@ -41,6 +41,7 @@ def from_plain(record_class: type[R], values: object) -> R:
     """Return a record from what ``json.loads`` has read, by the annotations of its fields. Raises WrongJson."""
     if not isinstance(values, dict):
         raise WrongJson(f"{record_class.__name__}: expected an object, not {values!r:.40}")
+    values = record_class._from_json(values)
     fields = {}
     for field, key, decode in _decoders(record_class):  # type: ignore[arg-type]
         if key in values:

@@ -17,6 +17,7 @@ from kvmha.store.files import DECISIONS
 from tests.fakes import FakeHost
 
 RECORDED = Path(__file__).parent / "recorded"
+ALL_TAGS = {*decision_tags.PLACES, *decision_tags.PROBLEM_TAGS.values()}
 RELEASES = ("0.1.0", "0.2.0", "0.3.0", "0.4.0")
 KINDS = [kind.name for kind in decisions.KINDS]
 
@@ -41,7 +42,7 @@ def test_a_decision_is_shown_with_tags_and_made_again(release, kind, capsys):
     assert json.loads(shown)["version"] == release
     tags = set(re.findall(r'"record": "(.*)"', shown))
     assert tags
-    assert tags <= set(decision_tags.PLACES)
+    assert tags <= ALL_TAGS
     code = main.main(["replay", "one"], host)
     replayed = capsys.readouterr().out
     if kind != "survivor":
@@ -54,7 +55,7 @@ def test_a_decision_is_shown_with_tags_and_made_again(release, kind, capsys):
 
 
 def test_no_tag_of_a_stored_decision_is_gone():
-    assert set(decision_migration.STORED_NAMES) <= set(decision_tags.PLACES)
+    assert set(decision_migration.STORED_NAMES) <= ALL_TAGS
 
 
 def test_another_wording_is_no_other_decision():

@@ -281,7 +281,7 @@ def disturbances(drill, before, after, watcher):
     status = crm_mon.parse(crm_mon_xml(Node(before).state))
     baseline = evaluation.Baseline(status=status, failed=frozenset(), fencings=frozenset(), pids={"web1": 1})
     breaches = evaluation.find_breaches(host, catalogue.find_drill(drill).leads_to, baseline, watcher)
-    return [breach.message for breach in breaches if breach.subject == "web1"]
+    return [breach.said for breach in breaches if breach.subject == "web1"]
 
 
 @pytest.mark.parametrize(("drill", "expected"), [("disk-error", []), ("link-delay", ["web1 has left n1"])])

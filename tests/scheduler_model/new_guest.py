@@ -8,10 +8,11 @@ from kvmha.policy.placement.admission import judge_admission, move_guest
 from kvmha.policy.placement.host_fit import reasons_against
 
 if TYPE_CHECKING:
-    from kvmha.policy.placement.hosts_and_guests import GuestDemand, PlacementCluster, PlacementReason
+    from kvmha.policy.placement.hosts_and_guests import GuestDemand, PlacementCluster
+    from kvmha.problem import Problem
 
 
-def add_guest(cluster: PlacementCluster, guest: GuestDemand) -> tuple[PlacementCluster, tuple[PlacementReason, ...]]:
+def add_guest(cluster: PlacementCluster, guest: GuestDemand) -> tuple[PlacementCluster, tuple[Problem, ...]]:
     """Return the cluster with one guest more, on the host where it fits and harms least; reasons where it fits nowhere.
 
     Of the hosts that have room, one is taken on which all plans that held still do, if there is one.

@@ -7,9 +7,9 @@ import re
 
 import pytest
 
-from kvmha.policy.migration.migration_devices import MigrationReason
 from kvmha.policy.placement import LossPlan
 from kvmha.policy.quorum import QuorumSettings
+from kvmha.problem import Problem
 
 BLOCK = re.compile(r"^## (.*?)\n.*?```python\n(.*?)```", re.MULTILINE | re.DOTALL)
 
@@ -30,4 +30,4 @@ def test_every_example_runs_as_it_stands(examples):
 def test_the_fields_that_only_the_text_names_are_there():
     assert {"two_node", "wait_for_all", "auto_tie_breaker", "device"} <= set(QuorumSettings._fields)
     assert "helps" in LossPlan._fields
-    assert "said" in MigrationReason._fields
+    assert "said" in Problem._fields

@@ -31,7 +31,7 @@ def find_limits(host: Host, xml: str) -> Iterator[str]:
     if {device.kind for device in found if device.kind.startswith("interface-")} == {"interface-direct"}:
         yield MACVTAP
     for reason in migration_devices.judge_devices(found):
-        if reason.effect in (migration_devices.FORBIDS, migration_devices.RULES_OUT):
+        if reason.level in (migration_devices.FORBIDS, migration_devices.RULES_OUT):
             yield f"cannot migrate live: {reason.said}"
     for field, change in (("memory", sizes.set_memory), ("vcpu", sizes.set_vcpus)):
         try:

@@ -8,12 +8,12 @@ from kvmha.actions.sandbox.copy_lines import format_proof
 from kvmha.cli.backups.backup_choice import print_json_list
 from kvmha.cli.output import ChangeReport, print_progress, start_report
 from kvmha.errors import UserError
-from kvmha.features.backup import manual_run, timer_run
-from kvmha.features.backup.maintenance import MaintenanceProblem
+from kvmha.features.backup import maintenance, manual_run, timer_run
 from kvmha.features.backup.proof_schedule import ProofOutcome
 from kvmha.features.backup.schedule import BackupOutcome
 from kvmha.host import Host
 from kvmha.host.interruption import Interruptible
+from kvmha.problem import Problem
 from kvmha.tools.systemd import background
 
 FAILED = 1
@@ -79,9 +79,9 @@ class _Printer:
             if outcome.record.warning:
                 print_progress(f"kvmha: {outcome.guest}: {outcome.record.warning}")
 
-    def print_problem(self, problem: MaintenanceProblem) -> None:
+    def print_problem(self, problem: Problem) -> None:
         """Print a problem of a repository."""
-        self.print_failure(f"maintenance of the repositories: {problem.sentence}")
+        self.print_failure("maintenance of the repositories: " + maintenance.describe(problem))
 
     def print_proof(self, outcome: ProofOutcome | None) -> None:
         """Print what came of starting a guest from its backup, if one was started."""

@@ -121,7 +121,7 @@ def report_lines(outcome: Outcome, before: Sequence[Outcome]) -> Iterator[str]:
         limit = f", limit {recovery.limit_s:g} s" if recovery.limit_s is not None else ""
         yield f"  {recovery.name} on {recovery.node or 'nowhere'}: {recovery_text}{gap_text}{prediction}{limit}"
     for breach in outcome.breaches:
-        yield f"  !! {breach.rule}: {breach.message}"
+        yield f"  !! {breach.code}: {breach.said}"
     if not outcome.breaches:
         yield f"  every invariant held ({outcome.looks} observations, at most {outcome.longest_pause_s:.2f} s apart)"
     comparison = drill_statistics.describe_comparison(outcome, before)

@@ -16,6 +16,7 @@ from kvmha.features.drill import gated_run, preparation
 from kvmha.features.drill.preparation import Prepared
 from kvmha.features.drill.request import DrillRequest
 from kvmha.host import Host
+from kvmha.problem import GATE_KEYS
 from kvmha.record import plain
 
 NOT_PASSED = 1
@@ -64,7 +65,7 @@ def plan_handler(args: argparse.Namespace, host: Host) -> int:
         print(json.dumps(plan_as_json(prepared), indent=2))
     else:
         output.print_wrapped(plan_lines(prepared))
-    return 0 if all(gate.is_open for gate in prepared.gates) else NOT_PASSED
+    return 0 if all(gate.is_well for gate in prepared.gates) else NOT_PASSED
 
 
 def run_handler(args: argparse.Namespace, host: Host) -> int:
@@ -94,7 +95,7 @@ def plan_as_json(prepared: Prepared) -> dict[str, object]:
         "drill": plain(prepared.drill),
         "order": plain(prepared.order),
         "expected": plain(prepared.inputs.expected),
-        "gates": plain(prepared.gates),
+        "gates": plain(prepared.gates, GATE_KEYS),
     }
 
 
@@ -117,6 +118,6 @@ def plan_lines(prepared: Prepared) -> Iterator[str]:
     watched = ", ".join(target.name for target in prepared.inputs.targets)
     yield f"  queried services: {watched or 'none (--watch GUEST=tcp://HOST:PORT adds one)'}"
     for gate in prepared.gates:
-        state = "open  " if gate.is_open else "CLOSED"
-        remedy = " (" + gate.remedy + ")" if gate.remedy and not gate.is_open else ""
-        yield f"  gate {gate.name}: {state} {gate.said}" + remedy
+        state = "open  " if gate.is_well else "CLOSED"
+        remedy = " (" + gate.remedy + ")" if gate.remedy and not gate.is_well else ""
+        yield f"  gate {gate.code}: {state} {gate.said}" + remedy

@@ -7,12 +7,12 @@ import json
 import sys
 
 from kvmha.cli.messages import own_node
-from kvmha.cluster.downtime.drill_records import Breach
 from kvmha.errors import UserError
 from kvmha.features.drill import double_run
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.members import read_node_names
+from kvmha.problem import BREACH_KEYS, Problem
 from kvmha.record import plain
 
 FOUND_OR_UNKNOWN = 1
@@ -29,8 +29,8 @@ def run(args: argparse.Namespace, host: Host) -> int:
     nodes = read_node_names(host)
     own_name = own_node(host, nodes)
 
-    def report(breach: Breach) -> None:
-        print(json.dumps(plain(breach)) if args.json else breach.message, flush=True)
+    def report(breach: Problem) -> None:
+        print(json.dumps(plain(breach, BREACH_KEYS)) if args.json else breach.said, flush=True)
         double_run.send_alert(host, breach)
 
     count, unheard = double_run.observe_nodes(

@@ -18,7 +18,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     balance.run()
     results = [result for _, result in balance.moves if result]
     for check in (check for result in results for check in result.checks if not check.is_well):
-        report.step(f"    {check.message}")
+        report.step(f"    {check.said}")
     if not balance.moves:
         report.step("no guest is moved")
     report.finish(

@@ -94,7 +94,7 @@ def _print_plan(plan: PlannedMigration, prediction: MigrationPrediction | None, 
     verdict = VERDICTS[migration_devices.COLD if plan.is_cold else preflight.verdict]
     print(f"{preflight.guest}: {verdict}, from {preflight.source} to {preflight.target}")
     for reason in preflight.reasons:
-        if reason.effect != migration_devices.ALLOWS:
+        if reason.level != migration_devices.ALLOWS:
             print("    " + reason.said)
     for file in files:
         print(f"    {file.path}: copied, {format_bytes(file.allocated)}")
@@ -108,7 +108,8 @@ def _print_result(
     move = result.move
     disk_copy = result.disk_copy
     if as_json:
-        values = {**plain(move.result()), "forecast": plain(prediction), "check": plain(result.checks)}
+        checks = plain(result.checks, ("code", "is_well", "said"))
+        values = {**plain(move.result()), "forecast": plain(prediction), "check": checks}
         if disk_copy is not None:
             values["copied"] = [{"path": file.path, **plain(copied)} for file, copied in disk_copy.copied_files()]
             values["set_aside"] = disk_copy.renamed
@@ -117,7 +118,7 @@ def _print_result(
         return
     print(format_result(move))
     for check in result.checks:
-        print(f"    {check.message}")
+        print(f"    {check.said}")
     if disk_copy is not None:
         for path, new_name in disk_copy.renamed.items():
             print(f"    {path}: renamed to {new_name} on {move.source}, so only {move.target} can start the guest")

@@ -15,6 +15,7 @@ from kvmha.host import Host
 from kvmha.policy.migration import migration_devices
 from kvmha.policy.migration_prediction import MigrationPrediction
 from kvmha.policy.migration_preflight import Preflight
+from kvmha.problem import PREFLIGHT_KEYS
 from kvmha.record import plain
 
 EXIT_CODES = {migration_devices.LIVE: 0, migration_devices.COLD: 1, migration_devices.REFUSED: 1}
@@ -53,7 +54,7 @@ def _judge_definition(args: argparse.Namespace, host: Host) -> int:
     reasons = movability.judge_definition(host, args.domain_xml)
     verdict = migration_devices.combine_reasons(reasons)
     if args.json:
-        print(json.dumps({"verdict": verdict, "reasons": plain(reasons)}))
+        print(json.dumps({"verdict": verdict, "reasons": plain(reasons, PREFLIGHT_KEYS)}))
     else:
         print(f"{args.domain_xml}: {VERDICTS[verdict]}")
         for reason in reasons:
@@ -64,7 +65,7 @@ def _judge_definition(args: argparse.Namespace, host: Host) -> int:
 def _print_preflight(preflight: Preflight, prediction: MigrationPrediction | None) -> None:
     print(f"{preflight.guest} to {preflight.target}: {VERDICTS[preflight.verdict]}")
     for reason in preflight.reasons:
-        if reason.effect != migration_devices.ALLOWS:
+        if reason.level != migration_devices.ALLOWS:
             print(f"    {reason.effect}: " + reason.said)
     print_prediction(prediction)
     sys.stdout.flush()

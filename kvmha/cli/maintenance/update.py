@@ -13,6 +13,7 @@ from kvmha.features.update import plan as update_plan
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.maintenance.update_run import STOPPED
+from kvmha.problem import GATE_KEYS
 from kvmha.record import plain
 
 OBSTRUCTED = 1
@@ -23,10 +24,10 @@ def print_plan(args: argparse.Namespace, host: Host) -> int:
     """Print the plan."""
     access = NodeAccess(host)
     plans = update_plan.plan_update(access, update_plan.choose_nodes(host, args.node))
-    closed = [gate for gate in update_plan.check_gates(access) if not gate.is_open]
+    closed = [gate for gate in update_plan.check_gates(access) if not gate.is_well]
     if args.json:
         values = [{**plain(plan), "seconds": round(plan.seconds)} for plan in plans]
-        print(json.dumps({"nodes": values, "closed_gates": plain(closed)}, indent=2))
+        print(json.dumps({"nodes": values, "closed_gates": plain(closed, GATE_KEYS)}, indent=2))
     else:
         output.print_wrapped(plan_lines(plans, closed))
     return OBSTRUCTED if closed or any(plan.problems for plan in plans) else 0

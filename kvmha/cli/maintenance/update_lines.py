@@ -14,10 +14,10 @@ from kvmha.policy.values.formats import format_count, format_duration
 from kvmha.remedy import advise, with_remedy
 
 if TYPE_CHECKING:
-    from kvmha.policy.drills.drill_gates import Gate
+    from kvmha.problem import Problem
 
 
-def plan_lines(plans: Sequence[NodeUpdatePlan], closed: Sequence[Gate]) -> Iterator[str]:
+def plan_lines(plans: Sequence[NodeUpdatePlan], closed: Sequence[Problem]) -> Iterator[str]:
     """Yield the plan for people."""
     same_as: dict[str, str] = {}
     for plan in plans:
@@ -29,7 +29,7 @@ def plan_lines(plans: Sequence[NodeUpdatePlan], closed: Sequence[Gate]) -> Itera
         for problem in plan.problems:
             yield f"    cannot be updated: {problem}"
     for gate in closed:
-        yield with_remedy(f"would not run: {gate.name}: {gate.said}", gate.remedy)
+        yield with_remedy(f"would not run: {gate.code}: {gate.said}", gate.remedy)
     seconds = sum(plan.seconds for plan in plans)
     if seconds:
         yield f"about {format_duration(seconds)} in all"

@@ -13,8 +13,8 @@ from typing import Final, TypeVar, Union
 from kvmha.cluster.facts.records import DESCRIPTION, Facts
 from kvmha.cluster.facts.ring import Ring
 from kvmha.policy.hosts.node_facts import NodeFacts
-from kvmha.policy.recovery.failover import Severity
 from kvmha.policy.timing import Recovery
+from kvmha.problem import Severity
 from kvmha.record import MESSAGE_AS_SAID, Record
 from kvmha.remedy import Remedy, advise, remedies_of
 from kvmha.tools.pacemaker.cib import Cib

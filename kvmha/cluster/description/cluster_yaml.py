@@ -19,12 +19,13 @@ from kvmha.cluster.description.fields import CLUSTER, ClusterDescription
 from kvmha.cluster.description.guest_sizes import FindDefinition
 from kvmha.cluster.description.resource_ids import fence_device_id
 from kvmha.cluster.description.validation import TEMPLATE_BY_SIZE
-from kvmha.cluster.description.yaml_reader import MOST_VALUES, Mistake, Reader, TooManyValues, build_record
+from kvmha.cluster.description.yaml_reader import MOST_VALUES, Reader, TooManyValues, build_record, make_mistake
 from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy.disks.pools import PoolDisk
+from kvmha.problem import Problem
 from kvmha.record import Record
-from kvmha.remedy import about
+from kvmha.remedy import about, join
 from kvmha.tools.pacemaker.cib import escaping, pool_disks
 
 FindDisks = Callable[[str], Iterable[PoolDisk]]
@@ -46,14 +47,15 @@ TOKEN_MS_BY_SIZE = {2: 2000, 3: 1300}
 class DescriptionError(UserError):
     """A cluster.yaml that cannot be used: one line per mistake, ordered by line."""
 
-    def __init__(self, source: str, mistakes: list[Mistake]) -> None:
-        self.mistakes = tuple(sorted(mistakes, key=lambda mistake: mistake.line))
-        super().__init__("\n".join(f"{source}:{mistake}" for mistake in self.mistakes))
+    def __init__(self, source: str, mistakes: list[Problem]) -> None:
+        self.mistakes = tuple(sorted(mistakes, key=lambda mistake: mistake.numbers["line"]))
+        lines = ((f"{source}:{each.numbers['line']}", each.subject, each.said) for each in self.mistakes)
+        super().__init__(join("\n", (join(": ", filter(None, parts)) for parts in lines)))
 
 
 def text_error(source: str, message: str, line: int = 1) -> DescriptionError:
     """Return the error for a mistake that is in no field."""
-    return DescriptionError(source, [Mistake(line=line, place="", message=message)])
+    return DescriptionError(source, [make_mistake(line, "", message)])
 
 
 class PlacedDevice(Record):
@@ -246,12 +248,12 @@ def _fill_in_timing(values: dict[str, Any]) -> None:
             times[name] = value
 
 
-def _yaml_mistake(text: str, error: yaml.YAMLError) -> Mistake:
+def _yaml_mistake(text: str, error: yaml.YAMLError) -> Problem:
     mark = getattr(error, "problem_mark", None)
     problem = getattr(error, "problem", None) or str(error).splitlines()[0]
     # For a character that YAML does not allow there is a position instead.
     line = mark.line + 1 if mark else _line_number(text, getattr(error, "position", 0))
-    return Mistake(line=line, place="", message=f"not valid YAML: {_hide_quoted_values(problem)}")
+    return make_mistake(line, "", f"not valid YAML: {_hide_quoted_values(problem)}")
 
 
 def _hide_quoted_values(problem: str) -> str:

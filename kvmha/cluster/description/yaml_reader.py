@@ -23,6 +23,7 @@ from kvmha.policy.cluster.secret_names import (
     is_secret,
 )
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import Problem
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import escaping
 
@@ -118,15 +119,9 @@ def names_field(name: str, nouns: str, parse: Callable[[str], str], help: str) -
     return Field(name=name, shape="values", parse=parse, default=(), help=help, expects=f"a list of names of {nouns}")
 
 
-class Mistake(Record):
-    """One mistake: its line, its place, and the message."""
-
-    line: int
-    place: str
-    message: str
-
-    def __str__(self) -> str:
-        return ": ".join((str(self.line), *filter(None, (self.place, self.message))))
+def make_mistake(line: int, place: str, message: str) -> Problem:
+    """Return a mistake at a line; its place, such as ``guests[0].prefers``, is the subject."""
+    return Problem(subject=place, said=message, numbers={"line": line})
 
 
 class Reader:
@@ -138,7 +133,7 @@ class Reader:
     """
 
     def __init__(self, *, keeps_all: bool = False, is_applied: bool = False) -> None:
-        self.mistakes: list[Mistake] = []
+        self.mistakes: list[Problem] = []
         self.secrets: dict[str, yaml.ScalarNode] = {}
         """The secret options that were read, by place."""
         self.addresses: dict[str, yaml.ScalarNode] = {}
@@ -158,7 +153,7 @@ class Reader:
             # A single group in place of a list is named as it is written, without a number.
             if place.startswith(f"{single_group}[0]"):
                 place = single_group + place[len(single_group) + len("[0]") :]
-        self.mistakes.append(Mistake(line=self._line(place), place=place, message=message))
+        self.mistakes.append(make_mistake(self._line(place), place, message))
 
     def report_all(self, errors: Iterable[tuple[str, str]]) -> None:
         """Add a mistake for each place and message."""
@@ -215,7 +210,7 @@ class Reader:
             inside = _join(place, name)
             if name in nodes:
                 problem = f"given twice (first in line {self._lines[inside]})"
-                self.mistakes.append(Mistake(line=_line_number(key), place=inside, message=problem))
+                self.mistakes.append(make_mistake(_line_number(key), inside, problem))
                 continue
             self._visit(key, inside)
             if names is None or name in names:

@@ -7,6 +7,7 @@ from typing import Final, Literal
 
 from kvmha.policy.recovery.failover_timeline import Moment
 from kvmha.policy.recovery.outage_end import OutageEnd
+from kvmha.problem import BREACH_KEYS, Problem
 from kvmha.record import MESSAGE_AS_SAID, Record
 
 BEGINS = "begins"
@@ -165,17 +166,6 @@ class Prediction(Record):
     """By phase, where it should be reached."""
 
 
-class Breach(Record):
-    """An invariant that did not hold."""
-
-    _json_keys = MESSAGE_AS_SAID
-
-    rule: str
-    subject: str
-    message: str
-    at: float
-
-
 class Recovery(Record):
     """What a guest or an address went through; None for what was not seen."""
 
@@ -258,7 +248,7 @@ class Outcome(Record):
     """Name, whether it was open, and its message."""
     moments: tuple[Moment, ...] = ()
     recoveries: tuple[Recovery, ...] = ()
-    breaches: tuple[Breach, ...] = ()
+    breaches: tuple[Problem, ...] = ()
     offsets: Mapping[str, float] = {}
     """By node, how far its clock is ahead of the runner's."""
     looks: int = 0
@@ -270,6 +260,8 @@ class Outcome(Record):
     """How long the runner's machine itself stood still, so that nobody was asked; it counts as nobody's absence."""
     took_s: float = 0.0
     log: tuple[str, ...] = ()
+
+    _problem_keys = BREACH_KEYS
 
     @property
     def recovery_s(self) -> float | None:

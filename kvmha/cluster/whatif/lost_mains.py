@@ -6,11 +6,12 @@ from collections.abc import Iterator
 
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.recovery import failover
-from kvmha.policy.recovery.failover import ERROR, NOTE, Caution, FailoverOutlook, FailureEvent
+from kvmha.policy.recovery.failover import FailoverOutlook, FailureEvent
 from kvmha.policy.values.formats import format_duration
+from kvmha.problem import BAD, WELL, Problem
 
 
-def find_cautions(snapshot: ClusterSnapshot, trouble: FailureEvent, outlook: FailoverOutlook) -> Iterator[Caution]:
+def find_cautions(snapshot: ClusterSnapshot, trouble: FailureEvent, outlook: FailoverOutlook) -> Iterator[Problem]:
     """Yield the guests that stand still while a node is not fenced, and the deaths that need a live controller."""
     if not snapshot.is_fencing_on:
         return
@@ -23,11 +24,11 @@ def find_cautions(snapshot: ClusterSnapshot, trouble: FailureEvent, outlook: Fai
                 f"no write to a DRBD disk ends, so the guests stand still until somebody confirms that {node} is off "
                 f"(kvmha cluster start --without {node})"
             )
-            yield Caution(code="stands-still", severity=ERROR, subject=frozen, said=message)
+            yield Problem(code="stands-still", level=BAD, subject=frozen, said=message)
         elif frozen and node in trouble.without_mains:
             seconds = format_duration(fencing.usual_s)
             message = f"no write to a DRBD disk ends until {node} is fenced, about {seconds} after its loss is noticed"
-            yield Caution(code="waits-for-fencing", severity=NOTE, subject=frozen, said=message)
+            yield Problem(code="waits-for-fencing", level=WELL, subject=frozen, said=message)
         elif without_mains.fails and not fencing.fails:
             effect = "its guests stay down"
             if frozen:
@@ -36,7 +37,7 @@ def find_cautions(snapshot: ClusterSnapshot, trouble: FailureEvent, outlook: Fai
                 f"this holds only while its management controller has power; without mains {effect} until somebody "
                 f"confirms that it is off (kvmha whatif unplug {node})"
             )
-            yield Caution(code="needs-mains", severity=NOTE, subject=node, said=message)
+            yield Problem(code="needs-mains", level=WELL, subject=node, said=message)
 
 
 def _list_frozen(snapshot: ClusterSnapshot, node: str, outlook: FailoverOutlook) -> list[str]:

@@ -9,8 +9,8 @@ from kvmha.cluster.state.cluster_source import ClusterFiles
 from kvmha.cluster.whatif.simulation import Simulation
 from kvmha.host import Host
 from kvmha.policy import migration_prediction
-from kvmha.policy.recovery.failover import ERROR
 from kvmha.policy.recovery.whatif_answer import STAYS, Answer
+from kvmha.problem import BAD
 from kvmha.store import decision_journal
 from kvmha.tools.pacemaker import crm_simulate
 
@@ -28,7 +28,7 @@ def predict(host: Host, files: ClusterFiles, event_words: Sequence[str]) -> Answ
 
 def _record_decision(host: Host, event_words: Sequence[str], simulation: Simulation, answer: Answer) -> None:
     """Record the prediction with the scheduler's answers, so that a replay needs no scheduler."""
-    alarms = [caution for phase in answer.phases for caution in phase.cautions if caution.severity == ERROR]
+    alarms = [caution for phase in answer.phases for caution in phase.cautions if caution.level == BAD]
     affected = {fate.name for phase in answer.phases for fate in phase.fates if fate.how != STAYS}
     decision_journal.record(
         host,

@@ -6,12 +6,12 @@ from collections.abc import Iterator
 
 from kvmha.policy.cluster.action_times import PlanMoment
 from kvmha.policy.cluster.stopped_resources import NOT_STARTED
-from kvmha.policy.recovery.failover import ERROR
 from kvmha.policy.recovery.whatif_answer import DOWN, HELD, STARTS, STAYS, STOPS, TWICE, Answer, Fate, Phase
 from kvmha.policy.timing import TimeRange
 from kvmha.policy.values.formats import format_seconds
+from kvmha.problem import BAD, REDUCED, WELL
 
-SYMBOLS = {ERROR: "!!", "warning": "! ", "note": "- "}
+SYMBOLS = {BAD: "!!", REDUCED: "! ", WELL: "- "}
 
 
 def format_head(phase: Phase, *, is_first: bool) -> Iterator[str]:
@@ -37,8 +37,8 @@ def format_end(answer: Answer) -> Iterator[str]:
 
 def _cautions(phase: Phase) -> Iterator[str]:
     order = list(SYMBOLS)
-    for caution in sorted(phase.cautions, key=lambda each: order.index(each.severity)):
-        yield f"  {SYMBOLS[caution.severity]} {caution.subject}: {caution.said}  [{caution.code}]"
+    for caution in sorted(phase.cautions, key=lambda each: order.index(each.level)):
+        yield f"  {SYMBOLS[caution.level]} {caution.subject}: {caution.said}  [{caution.code}]"
     if phase.cautions:
         yield ""
 

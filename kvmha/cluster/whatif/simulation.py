@@ -13,9 +13,10 @@ from kvmha.policy import placement
 from kvmha.policy.cluster.cluster_snapshot import GUEST, REPLICA, ClusterSnapshot
 from kvmha.policy.cluster.scheduler_plan import PlannedTransition
 from kvmha.policy.recovery import failover, whatif_answer
-from kvmha.policy.recovery.failover import ERROR, NOTE, WARNING, Caution, FailoverOutlook, FailureEvent, Severity
+from kvmha.policy.recovery.failover import FailoverOutlook, FailureEvent
 from kvmha.policy.recovery.whatif_answer import DOWN, HELD, STOPS, Answer, Phase, SimulatedEvents
 from kvmha.policy.values.formats import format_first, format_list
+from kvmha.problem import BAD, REDUCED, WELL, Level, Problem
 from kvmha.remedy import problem_of
 from kvmha.tools.pacemaker import cib as cib_reader
 from kvmha.tools.pacemaker import crm_simulate
@@ -96,7 +97,7 @@ class Simulation:
         )
 
     def _run_phase(
-        self, phase: Sequence[Event], snapshot: ClusterSnapshot, trouble: FailureEvent, cautions: tuple[Caution, ...]
+        self, phase: Sequence[Event], snapshot: ClusterSnapshot, trouble: FailureEvent, cautions: tuple[Problem, ...]
     ) -> Phase:
         outlook = failover.predict_failover(snapshot, trouble)
         root = cib_reader.load(self.text).copy_tree()
@@ -168,23 +169,23 @@ class Simulation:
         return self.host.read_bytes(f"{self.folder}/{crm_simulate.AFTER}", crm_simulate.GRAPH_LIMIT).decode()
 
 
-def _not_at_rest(snapshot: ClusterSnapshot, now: crm_simulate.Transition) -> tuple[Caution, ...]:
+def _not_at_rest(snapshot: ClusterSnapshot, now: crm_simulate.Transition) -> tuple[Problem, ...]:
     """Say what Pacemaker is about to do without any event; what-if starts from a cluster at rest."""
     changes = [change for change in now.changes if change.action not in UNDISTURBING]
     if not changes:
         return ()
     actions = format_first((f"{change.action} {change.subject}" for change in changes), 4)
     message = f"the cluster is not idle; even without these events, Pacemaker would do: {actions}"
-    return (Caution(code="not-at-rest", severity=WARNING, subject=snapshot.cluster or "cluster", said=message),)
+    return (Problem(code="not-at-rest", level=REDUCED, subject=snapshot.cluster or "cluster", said=message),)
 
 
-def _not_looked_at(snapshot: ClusterSnapshot) -> tuple[Caution, ...]:
+def _not_looked_at(snapshot: ClusterSnapshot) -> tuple[Problem, ...]:
     """Say what placement does not know of the nodes."""
     message = placement.describe_unchecked(snapshot)
-    return (Caution(code="not-looked-at", severity=NOTE, subject="placement", said=message),) if message else ()
+    return (Problem(code="not-looked-at", level=WELL, subject="placement", said=message),) if message else ()
 
 
-def _not_sent(phase: Sequence[Event], planned: ClusterSnapshot) -> Iterator[Caution]:
+def _not_sent(phase: Sequence[Event], planned: ClusterSnapshot) -> Iterator[Problem]:
     """Yield the moves that were asked for, and that Pacemaker does not make."""
     for event in phase:
         resource = planned.resource(event.values[0]) if event.word == event_table.MIGRATE else None
@@ -198,7 +199,7 @@ def _not_sent(phase: Sequence[Event], planned: ClusterSnapshot) -> Iterator[Caut
         )
         message = "; ".join(("not managed",) if not resource.is_managed else (reason.said for reason in against))
         message = f"Pacemaker does not move it to {node}{': ' if message else ''}{message}"
-        yield Caution(code="not-sent", severity=ERROR, subject=name, said=message)
+        yield Problem(code="not-sent", level=BAD, subject=name, said=message)
 
 
 def _write_event(root: Element, event: Event, snapshot: ClusterSnapshot) -> list[str]:
@@ -243,7 +244,7 @@ def _write_new_guest(root: Element, event: Event, snapshot: ClusterSnapshot) -> 
     simulated_events.add_guest(root, name, {max(set(names), key=names.count) if names else "hv_memory": size})
 
 
-def _link_cautions(phase: Sequence[Event], snapshot: ClusterSnapshot, before: tuple[Event, ...]) -> list[Caution]:
+def _link_cautions(phase: Sequence[Event], snapshot: ClusterSnapshot, before: tuple[Event, ...]) -> list[Problem]:
     struck = [event for event in phase if event.word == event_table.LINK_LOST]
     cautions = []
     for event in struck:
@@ -251,20 +252,20 @@ def _link_cautions(phase: Sequence[Event], snapshot: ClusterSnapshot, before: tu
         left = events.remaining_links(node, (*before, *struck), snapshot)
         if left is None:
             message = "unknown whether another link is left (no corosync.conf)"
-            severity: Severity = WARNING
+            level: Level = REDUCED
         elif left:
             message = f"{len(left)} more left, corosync switches over and nothing moves"
-            severity = NOTE
+            level = WELL
         else:
             message = "no other link left, the node is isolated"
-            severity = ERROR
-        cautions.append(Caution(code="link", severity=severity, subject=node, said=f"link {number}: {message}"))
+            level = BAD
+        cautions.append(Problem(code="link", level=level, subject=node, said=f"link {number}: {message}"))
     if struck:
         for pair in events.separated_pairs((*before, *struck), snapshot):
             message = "no link in common"
             if len(snapshot.members) > 2:
                 message += "; corosync needs all nodes to reach each other, so the outcome is not predicted"
-            cautions.append(Caution(code="link", severity=ERROR, subject=format_list(pair), said=message))
+            cautions.append(Problem(code="link", level=BAD, subject=format_list(pair), said=message))
     return cautions
 
 

@@ -109,10 +109,10 @@ def _try_values(
     except cluster_yaml.DescriptionError as error:
         obstacles = {}
         for mistake in error.mistakes:
-            if place := RESOURCE_PLACE.match(mistake.place):
+            if place := RESOURCE_PLACE.match(mistake.subject):
                 name = values[place[1]][int(place[2])]["name"]
-                obstacles[drbd_device_id(name) if place[1] == "drbd" else name] = mistake.message
-        errors = tuple(f"{mistake.place}: {mistake.message}" for mistake in error.mistakes)
+                obstacles[drbd_device_id(name) if place[1] == "drbd" else name] = mistake.said
+        errors = tuple(f"{mistake.subject}: {mistake.said}" for mistake in error.mistakes)
         return FirstDescription(text=text, errors=errors), obstacles
     plan = apply_description.plan_wanted(host, wanted, ())
     not_described = tuple(_list_not_described(plan, live, left_out))

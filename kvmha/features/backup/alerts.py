@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from kvmha import alert
 from kvmha.actions.sandbox.copy_lines import format_proof
-from kvmha.features.backup.maintenance import MaintenanceProblem
+from kvmha.features.backup.maintenance import NEW_DAMAGE, describe
 from kvmha.features.backup.proof_schedule import ProofOutcome
 from kvmha.features.backup.schedule import BackupOutcome
 from kvmha.host import Host
+from kvmha.problem import Problem
 from kvmha.remedy import advise, with_remedy
 
 
@@ -21,11 +22,11 @@ def send_for_backup(host: Host, outcome: BackupOutcome) -> None:
         alert.tell(host, "backup-failed", guest, sentence)
 
 
-def send_for_maintenance(host: Host, problem: MaintenanceProblem) -> None:
+def send_for_maintenance(host: Host, problem: Problem) -> None:
     """Send the alert about a damaged repository, if one is due."""
-    if problem.is_alert_due:
-        sentence = with_remedy(problem.sentence, "see " + advise("kvmha backup status"))
-        alert.tell(host, "backup-damaged", problem.address, sentence)
+    if problem.code == NEW_DAMAGE:
+        sentence = with_remedy(describe(problem), "see " + advise("kvmha backup status"))
+        alert.tell(host, problem.code, problem.subject, sentence)
 
 
 def send_for_proof(host: Host, outcome: ProofOutcome) -> None:

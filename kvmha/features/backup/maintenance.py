@@ -21,7 +21,8 @@ from kvmha.policy.backups.backup_plan import BackupSettings, ClusterBackups
 from kvmha.policy.backups.backup_records import UpkeepRecord
 from kvmha.policy.backups.backup_upkeep import COPY, PARTS, PRUNE, PRUNE_OFFSITE, VERIFY, VERIFY_OFFSITE
 from kvmha.policy.backups.stored_backups import Backup
-from kvmha.record import Record
+from kvmha.problem import Problem
+from kvmha.remedy import about
 from kvmha.store.files import UPKEEP_LOCK
 from kvmha.tools.restic import RepositoryDamagedError, RepositoryMissingError, Restic
 
@@ -38,24 +39,13 @@ TASK_WORDS = {
 }
 
 
-class MaintenanceProblem(Record):
-    """What went wrong with a repository."""
+NEW_DAMAGE = "backup-damaged"
+"""The code of a repository that is damaged, and was not before: an alert is due."""
 
-    address: str
-    message: str
-    is_damage: bool = False
-    is_alert_due: bool = False
-    """It is damaged, and was not before."""
 
-    @property
-    def problem(self) -> str:
-        """The problem, for people."""
-        return ("damaged: " if self.is_damage else "") + self.message
-
-    @property
-    def sentence(self) -> str:
-        """The repository and its problem."""
-        return f"{self.address}: {self.problem}"
+def describe(problem: Problem) -> str:
+    """Return a problem of a repository for people, with the repository as its subject."""
+    return about(problem.subject, problem.said if problem.code == "failed" else "damaged: " + problem.said)
 
 
 class Maintenance:
@@ -90,7 +80,7 @@ class Maintenance:
         for known, task in self._find_tasks():
             yield _find_address(known, task), f"would {TASK_WORDS[task]}"
 
-    def run(self, watch: Callable[[], None] = lambda: None) -> Iterator[MaintenanceProblem]:
+    def run(self, watch: Callable[[], None] = lambda: None) -> Iterator[Problem]:
         """Do the tasks that are due here, and yield what goes wrong."""
         steady_clock.note(self.host)
         known = None
@@ -110,7 +100,7 @@ class Maintenance:
                 self.record(**done)
             except (CommandError, UserError, OSError) as error:
                 failures.append(f"{_find_address(known, task)}: {error}")
-                yield MaintenanceProblem(address=_find_address(known, task), message=str(error))
+                yield Problem(code="failed", subject=_find_address(known, task), said=str(error))
         if failures or (known is not None and known.upkeep.failure):
             self.record(failed_at=self.host.wall_clock() if failures else 0.0, failure="; ".join(failures))
 
@@ -128,7 +118,7 @@ class Maintenance:
 
     def verify(
         self, known: ClusterBackups, *, is_offsite: bool, is_whole: bool, watch: Callable[[], object] = lambda: None
-    ) -> Iterator[MaintenanceProblem]:
+    ) -> Iterator[Problem]:
         """Read a repository's data, or the part that is next; record what came of it, and yield damage."""
         restic = open_repository(self.host, known.settings, is_offsite=is_offsite)
         prefix = "offsite_" if is_offsite else ""
@@ -144,9 +134,7 @@ class Maintenance:
         fields = {"verified_at": self.host.wall_clock(), "verified_parts": parts + (not damage), "damage": damage}
         self.record(**{prefix + name: value for name, value in fields.items()})
         if damage:
-            yield MaintenanceProblem(
-                address=restic.repository, message=damage, is_damage=True, is_alert_due=not was_damaged
-            )
+            yield Problem(code="damaged" if was_damaged else NEW_DAMAGE, subject=restic.repository, said=damage)
 
     def _remove_old(self, known: ClusterBackups, *, is_offsite: bool) -> None:
         restic = open_repository(self.host, known.settings, is_offsite=is_offsite)
@@ -175,7 +163,7 @@ def _find_address(known: ClusterBackups, task: str) -> str:
     return known.settings.repository if task in (VERIFY, PRUNE) else known.settings.offsite
 
 
-def maintain_repositories(host: Host, meanwhile: Callable[[], object] = lambda: None) -> tuple[MaintenanceProblem, ...]:
+def maintain_repositories(host: Host, meanwhile: Callable[[], object] = lambda: None) -> tuple[Problem, ...]:
     """Do what is due if it is this node's turn. Raises UserError, CommandError.
 
     ``meanwhile`` is called every few minutes while backups can be made.
@@ -221,7 +209,7 @@ def verify_whole(host: Host, say: Say, on_result: Callable[[str, str], None], *,
             if operation.proceed(by_transaction=True):
                 say(f"{restic.repository}: reading all data")
                 for problem in Maintenance(host).verify(known, is_offsite=is_offsite, is_whole=True):
-                    damage = problem.message
+                    damage = problem.said
                     operation.end(1)
             else:
                 restic.snapshots()

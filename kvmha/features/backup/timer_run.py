@@ -11,11 +11,11 @@ from kvmha.cluster.state import cluster_source
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
 from kvmha.features.backup import alerts, maintenance, node_work, proof_schedule, run, schedule
-from kvmha.features.backup.maintenance import MaintenanceProblem
 from kvmha.features.backup.proof_schedule import ProofOutcome
 from kvmha.features.backup.schedule import BackupOutcome
 from kvmha.host import CommandError, Host
 from kvmha.policy.backups import backup_plan, backup_upkeep
+from kvmha.problem import Problem
 from kvmha.tools.systemd import timer_rest
 
 REQUEST = schedule.RunRequest(make=run.back_up_guest, is_by_timer=True)
@@ -25,7 +25,7 @@ STEP_S = 60
 
 
 def run_due_work(
-    host: Host, on_backup: Callable[[BackupOutcome], object], on_problem: Callable[[MaintenanceProblem], object]
+    host: Host, on_backup: Callable[[BackupOutcome], object], on_problem: Callable[[Problem], object]
 ) -> ProofOutcome | None:
     """Do what is due, and send its alerts; return the outcome of a proof, if one was due.
 

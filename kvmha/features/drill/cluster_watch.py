@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from kvmha.cluster.downtime.drill_records import Breach
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import Host
 from kvmha.nodes.observer_streams import ObserverStreams
 from kvmha.policy.cluster.cluster_snapshot import REDUCED
 from kvmha.policy.drills.duplicates import Duplicate, DuplicateFinder
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import Problem
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import node_status
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus, ResourceStatus
@@ -109,7 +109,7 @@ class NodeWatch:
         self.observations = 0
         self.longest_pause = 0.0
 
-    def tick(self, seconds: float) -> tuple[Breach, ...]:
+    def tick(self, seconds: float) -> tuple[Problem, ...]:
         """Observe for some seconds; return what was in two places."""
         return tuple(
             breach
@@ -140,7 +140,7 @@ class NodeWatch:
         """Return the replicated disks of which not all copies are current, as any node saw it last."""
         return frozenset(disk for disks in self._outdated_disks.values() for disk in disks)
 
-    def _process_observation(self, node: str, observation: Mapping[str, Any]) -> list[Breach]:
+    def _process_observation(self, node: str, observation: Mapping[str, Any]) -> list[Problem]:
         ahead = self._streams.offsets.get(node, 0.0)
         at = float(observation["at"]) - ahead
         since = float(observation.get("since", observation["at"])) - ahead
@@ -165,11 +165,11 @@ class NodeWatch:
         if "asked" in observation:
             overlaps += self._process_kernel_state(node, observation["asked"], ahead)
         return [
-            Breach(
-                rule=TWICE,
+            Problem(
+                code=TWICE,
                 subject=twice.thing,
                 at=twice.at,
-                message=f"{twice.thing} was on {format_list(twice.holders)} at the same time",
+                said=f"{twice.thing} was on {format_list(twice.holders)} at the same time",
             )
             for twice in overlaps
         ]
@@ -229,7 +229,7 @@ class ClusterWatch(NodeWatch):
         self._status_read_at = float("-inf")
         self.status: ClusterStatus | None = None
 
-    def tick(self, seconds: float) -> tuple[Breach, ...]:
+    def tick(self, seconds: float) -> tuple[Problem, ...]:
         """Observe for some seconds; return the broken invariants."""
         breaches = super().tick(seconds)
         if self._host.now() - self._status_read_at >= STATUS_INTERVAL_S:
@@ -282,22 +282,22 @@ def gather_failures(host: Host) -> set[tuple[str, str, str, int]]:
 
 def find_final_breaches(
     before: ClusterStatus, now: ClusterStatus | None, failures: set[tuple[str, str, str, int]], *, at: float
-) -> tuple[Breach, ...]:
+) -> tuple[Problem, ...]:
     """Return the invariants that do not hold at the end; ``failures`` are those since the drill began."""
     breaches = [
-        Breach(rule=LEFT_FAILED, subject=resource, message=f"{operation} of {resource} failed on {node}", at=at)
+        Problem(code=LEFT_FAILED, subject=resource, said=f"{operation} of {resource} failed on {node}", at=at)
         for resource, node, operation, _ in sorted(failures)
     ]
     managed = {resource.name for resource in before.resources if resource.is_managed}
     resources_now = now.resources if now is not None else ()
     loose = [resource.name for resource in resources_now if not resource.is_managed]
     breaches += [
-        Breach(rule=LEFT_UNMANAGED, subject=name, message=f"{name} is unmanaged", at=at)
+        Problem(code=LEFT_UNMANAGED, subject=name, said=f"{name} is unmanaged", at=at)
         for name in loose
         if name in managed
     ]
     for resource in (resource for resource in before.resources if resource.nodes):
         if now is None or not _nodes_of(now, resource):
             message = f"{resource.name} ran before the drill, and does not run now"
-            breaches.append(Breach(rule=AWAY, subject=resource.name, message=message, at=at))
+            breaches.append(Problem(code=AWAY, subject=resource.name, said=message, at=at))
     return tuple(breaches)

@@ -6,7 +6,7 @@ import os
 from collections.abc import Callable, Mapping
 
 from kvmha.cluster.downtime import drill_store
-from kvmha.cluster.downtime.drill_records import BROKEN, ERROR, LATE, Breach, DrillResult, DrillSpec, Prediction
+from kvmha.cluster.downtime.drill_records import BROKEN, ERROR, LATE, DrillResult, DrillSpec, Prediction
 from kvmha.cluster.downtime.drill_store import DrillStep
 from kvmha.cluster.downtime.write_check import WriteService
 from kvmha.features.drill import catalogue
@@ -14,6 +14,7 @@ from kvmha.features.drill.cluster_watch import ClusterNames, ClusterWatch
 from kvmha.features.drill.evaluation import Baseline
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
+from kvmha.problem import Problem
 from kvmha.record import Record
 from kvmha.tools.network.service_clients import Clients, ProbeTarget
 
@@ -77,7 +78,7 @@ class DrillContext:
         self.offsets: dict[str, float] = {}
         self.off_s: dict[str, float] = {}
         """By fence device, the seconds that it took to switch the target off."""
-        self.breaches: list[Breach] = []
+        self.breaches: list[Problem] = []
         self.command_pid = 0
         """The process of our own command that is under way; 0 for none."""
         self._print_message = print_message
@@ -102,8 +103,8 @@ class DrillContext:
         broken = self.watcher.tick(TICK_S)
         self.breaches += broken
         if broken:
-            self.report(f"invariant broken: {broken[0].message}")
-            raise DrillStopped(BROKEN, broken[0].message)
+            self.report(f"invariant broken: {broken[0].said}")
+            raise DrillStopped(BROKEN, broken[0].said)
 
     def observe_for(self, seconds: float) -> None:
         """Observe for some seconds. Raises DrillStopped."""

@@ -10,13 +10,13 @@ from collections.abc import Callable
 
 from kvmha import alert
 from kvmha.alert import Alert
-from kvmha.cluster.downtime.drill_records import Breach
 from kvmha.features.drill.cluster_watch import ClusterNames, NodeWatch
 from kvmha.features.drill.node_observer import OBSERVE, Observing
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.calls import refuse_old_nodes
 from kvmha.nodes.observer_streams import ObserverStreams
+from kvmha.problem import Problem
 
 INTERVAL_S = 1.0
 """Seconds between two observations of a node. Two of each of two nodes prove it, within three or four seconds."""
@@ -36,7 +36,7 @@ def observe_nodes(
     nodes: tuple[str, ...],
     *,
     seconds: float | None,
-    report_breach: Callable[[Breach], None],
+    report_breach: Callable[[Problem], None],
     print_message: Callable[[str], None],
 ) -> tuple[int, tuple[str, ...]]:
     """Observe for some seconds, or for ever; return how many duplicates were found, and which nodes never answered."""
@@ -66,16 +66,16 @@ def observe_nodes(
         return count, tuple(node for node in nodes if not places.last_seen(node))
 
 
-def make_alert(breach: Breach) -> Alert:
+def make_alert(breach: Problem) -> Alert:
     """Return the alert for a duplicate."""
     return Alert(
         kind="double-run",
         subject=breach.subject,
-        facts={"rule": breach.rule},
-        sentence=f"{breach.message}. If both write to the same disk, its data is being destroyed: stop one of them now",
+        facts={"rule": breach.code},
+        sentence=f"{breach.said}. If both write to the same disk, its data is being destroyed: stop one of them now",
     )
 
 
-def send_alert(host: Host, breach: Breach) -> None:
+def send_alert(host: Host, breach: Problem) -> None:
     """Send the alert for a duplicate."""
     alert.send(host, make_alert(breach), seconds=ALERT_TIMEOUT_S)

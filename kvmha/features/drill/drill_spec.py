@@ -36,7 +36,7 @@ from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.nodes.calls import CallError, refuse_old_nodes
 from kvmha.policy import migration_prediction
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
-from kvmha.policy.drills.drill_gates import Gate
+from kvmha.problem import BAD, WELL, Problem
 from kvmha.remedy import about
 
 if TYPE_CHECKING:
@@ -224,12 +224,12 @@ def predict(host: Host, source: Source, drill: Drill, spec: DrillSpec, folder: s
 # ----------------------------------------------------------------- gates
 
 
-def check_targets(access: NodeAccess, drill: Drill, spec: DrillSpec, inputs: DrillInputs) -> Gate:
+def check_targets(access: NodeAccess, drill: Drill, spec: DrillSpec, inputs: DrillInputs) -> Problem:
     """Return the gate that every target can inject the fault on itself; nothing is changed."""
     # All nodes are observed.
     refuse_old_nodes(access, inputs.nodes)
     if drill.made_by == COMMANDS or drill.power:
-        return Gate(name=TARGET, is_open=True, said=f"{spec.guest or spec.node}: nothing to check")
+        return Problem(code=TARGET, level=WELL, said=f"{spec.guest or spec.node}: nothing to check")
     answers = []
     fault = inject.describe_fault(spec, inputs, "plan")
     for node in spec.targets:
@@ -237,8 +237,8 @@ def check_targets(access: NodeAccess, drill: Drill, spec: DrillSpec, inputs: Dri
             plan = inject.PLAN.call(access, node, inject.NodeFault(node=node, fault=fault), timeout=LOGIN_TIMEOUT_S)
         except CallError as error:
             remedy = f"choose another drill than {drill.name}"
-            return Gate(name=TARGET, is_open=False, said=str(error)[:300], remedy=remedy)
+            return Problem(code=TARGET, level=BAD, said=str(error)[:300], remedy=remedy)
         except CommandError as error:
-            return Gate(name=TARGET, is_open=False, said=f"{node}: {error}", remedy="make it reachable by ssh")
+            return Problem(code=TARGET, level=BAD, said=f"{node}: {error}", remedy="make it reachable by ssh")
         answers.append(f"{node}: {plan.message}" if plan.message else node)
-    return Gate(name=TARGET, is_open=True, said="; ".join(answers))
+    return Problem(code=TARGET, level=WELL, said="; ".join(answers))

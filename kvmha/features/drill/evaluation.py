@@ -14,7 +14,6 @@ from kvmha.cluster.downtime.drill_records import (
     PASSED,
     SURVIVED,
     UNDISTURBED,
-    Breach,
     Outcome,
     Prediction,
     Recovery,
@@ -26,6 +25,7 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import journals
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.recovery import failover_timeline as timeline
+from kvmha.problem import Problem
 from kvmha.record import Record
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -84,21 +84,21 @@ def find_fencings_after_partition(baseline: Baseline, now: ClusterStatus, ended_
 
 def find_breaches(
     host: Host, leads_to: str, baseline: Baseline, watcher: cluster_watch.ClusterWatch
-) -> tuple[Breach, ...]:
+) -> tuple[Problem, ...]:
     """Return the invariants that do not hold after a drill."""
     at = host.wall_clock()
     try:
         now = LiveCluster(host).find_status()
         new = cluster_watch.gather_failures(host) - baseline.failed
     except CommandError as error:
-        return (Breach(rule=cluster_watch.LEFT_FAILED, subject="cluster", message=str(error), at=at),)
+        return (Problem(code=cluster_watch.LEFT_FAILED, subject="cluster", said=str(error), at=at),)
     breaches = cluster_watch.find_final_breaches(baseline.status, now, new, at=at)
     return (*breaches, *(_find_disturbances(leads_to, baseline, now, watcher, at) if now is not None else ()))
 
 
 def _find_disturbances(
     leads_to: str, baseline: Baseline, now: ClusterStatus, watcher: cluster_watch.ClusterWatch, at: float
-) -> list[Breach]:
+) -> list[Problem]:
     """Return what has moved or restarted although it should not have."""
     problems: list[tuple[str, str]] = []
     fenced = sorted(successful_fencings(now) - baseline.fencings)
@@ -114,10 +114,10 @@ def _find_disturbances(
                     problems.append((name, f"{name} has left {' '.join(before.nodes)}{how}"))
             elif pid is not None and _guest_pid(watcher, now, name) != pid:
                 problems.append((name, f"{name} was restarted: it has a new process"))
-    return [Breach(rule=cluster_watch.DISTURBED, subject=name, message=message, at=at) for name, message in problems]
+    return [Problem(code=cluster_watch.DISTURBED, subject=name, said=message, at=at) for name, message in problems]
 
 
-def find_lost_records(written: tuple[WriteResult, ...], at: float) -> tuple[Breach, ...]:
+def find_lost_records(written: tuple[WriteResult, ...], at: float) -> tuple[Problem, ...]:
     """Return the acknowledged records that are lost, or could not be read back."""
     breaches = []
     for result in written:
@@ -126,7 +126,7 @@ def find_lost_records(written: tuple[WriteResult, ...], at: float) -> tuple[Brea
         else:
             message = f"{result.name}: cannot check {result.acknowledged} acknowledged records: {result.message}"
         if result.lost or result.message:
-            breaches.append(Breach(rule=cluster_watch.ACKNOWLEDGED, subject=result.name, message=message, at=at))
+            breaches.append(Problem(code=cluster_watch.ACKNOWLEDGED, subject=result.name, said=message, at=at))
     return tuple(breaches)
 
 

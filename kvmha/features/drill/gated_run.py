@@ -68,7 +68,7 @@ def _run_drill(host: Host, request: DrillRequest, operator: Operator) -> tuple[O
             # The answer may take an hour, and the cluster may have changed meanwhile.
             prepared = preparation.prepare_drill(request, host)
             _check_gates(request, prepared)
-        inputs = prepared.inputs.replace(gates=tuple((gate.name, gate.is_open, gate.said) for gate in prepared.gates))
+        inputs = prepared.inputs.replace(gates=tuple((gate.code, gate.is_well, gate.said) for gate in prepared.gates))
         runner = DrillRunner(host, NodeAccess(host, is_shared=False), prepared.order, inputs, operator.show_message)
         outcome = runner.run()
         earlier = drill_store.read_outcomes(host)
@@ -107,9 +107,9 @@ def _admit(host: Host, request: DrillRequest, operator: Operator) -> tuple[Prepa
 
 
 def _check_gates(request: DrillRequest, prepared: Prepared) -> None:
-    closed = [gate for gate in prepared.gates if not gate.is_open and gate.name not in request.open_gates]
+    closed = [gate for gate in prepared.gates if not gate.is_well and gate.code not in request.open_gates]
     if closed:
-        details = join("\n", (with_remedy(f"  {gate.name}: {gate.said}", gate.remedy) for gate in closed))
+        details = join("\n", (with_remedy(f"  {gate.code}: {gate.said}", gate.remedy) for gate in closed))
         raise UserError(about(prepared.order.drill, "not run, since these gates are closed:\n" + details))
 
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from kvmha.cluster.downtime.drill_records import BROKEN, Breach
+from kvmha.cluster.downtime.drill_records import BROKEN
 from kvmha.cluster.facts import Facts, fence_levels
 from kvmha.cluster.state import fence_trials
 from kvmha.cluster.state.live import LiveCluster
@@ -22,6 +22,7 @@ from kvmha.nodes.calls import Call, Nothing
 from kvmha.policy.cluster.cluster_snapshot import NodeFenceDevice
 from kvmha.policy.fencing import fencing_levels, fencing_proof, level_proofs
 from kvmha.policy.fencing.level_tests import BEGUN, FAILED, PASSED, LevelTest
+from kvmha.problem import Problem
 from kvmha.tools.pacemaker import crm_mon
 from kvmha.tools.systemd import systemctl
 
@@ -121,7 +122,7 @@ class LevelCheck:
         assert self.test is not None
         self.test = self.test.replace(result=FAILED, said=reason)
         at = self.context.host.wall_clock()
-        self.context.breaches.append(Breach(rule=FENCING_RULE, subject=self.test.target, message=reason, at=at))
+        self.context.breaches.append(Problem(code=FENCING_RULE, subject=self.test.target, said=reason, at=at))
 
     def record_failure(self) -> None:
         """Tell the cluster of a failure at once; the recovery may take minutes."""
@@ -147,7 +148,7 @@ class LevelCheck:
         if self.test is None or context.struck_at is None or not effect.was_fenced(context):
             return
         target = self.test.target
-        twice = [breach.message for breach in context.breaches if breach.rule == cluster_watch.TWICE]
+        twice = [breach.said for breach in context.breaches if breach.code == cluster_watch.TWICE]
         booted_at = self._query_boot_time(target)
         if twice or (booted_at is not None and booted_at < context.struck_at):
             self._note_failure(": ".join((f"{target} ran on, while the cluster counted it as reset", *twice[:1])))

@@ -20,7 +20,7 @@ from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.drills import drill_gates
-from kvmha.policy.drills.drill_gates import Gate
+from kvmha.problem import Problem
 from kvmha.record import Record
 from kvmha.tools.network import service_clients
 from kvmha.tools.pacemaker import cib as cib_reader
@@ -34,7 +34,7 @@ class Prepared(Record):
     order: DrillSpec
     snapshot: ClusterSnapshot
     inputs: DrillInputs
-    gates: tuple[Gate, ...]
+    gates: tuple[Problem, ...]
 
 
 def prepare_drill(request: DrillRequest, host: Host) -> Prepared:

@@ -33,7 +33,7 @@ def render_html(outcome: Outcome, earlier: Sequence[Outcome], journals: str = ""
         outcome=outcome,
         has_passed=outcome.result == PASSED,
         figures=_tiles(outcome),
-        breaches=[(breach.rule, breach.subject, breach.message) for breach in outcome.breaches],
+        breaches=[(breach.code, breach.subject, breach.said) for breach in outcome.breaches],
         late=[recovery.name for recovery in outcome.recoveries if recovery.is_late],
         recovery_chart=charts.lay_out_recoveries(outcome.recoveries),
         recovery_rows=[_recovery_row(recovery) for recovery in outcome.recoveries],
@@ -125,7 +125,7 @@ def render_junit(outcome: Outcome) -> str:
         message=outcome.message if outcome.result not in (PASSED, "broken") else "",
         is_error=outcome.result in (ABORTED, ERROR),
     )
-    cases = [course, JunitCase(name="invariants", message="; ".join(breach.message for breach in outcome.breaches))]
+    cases = [course, JunitCase(name="invariants", message="; ".join(breach.said for breach in outcome.breaches))]
     for recovery in outcome.recoveries:
         if recovery.limit_s is not None and recovery.took is not None:
             message = f"back after {recovery.took:.1f} s (limit: {recovery.limit_s:g} s)" if recovery.is_late else ""

@@ -101,7 +101,7 @@ class DrillRunner:
                     *breaches,
                 )
             context.breaches += breaches
-            result, message = (BROKEN, breaches[0].message) if breaches and result == PASSED else (result, message)
+            result, message = (BROKEN, breaches[0].said) if breaches and result == PASSED else (result, message)
             context.log_event(f"has ended: {result}")
             end = self.host.wall_clock()
             journals = evaluation.gather_journals(self.access, names, streams.offsets, begun_at, self.inputs.uuids)
@@ -145,7 +145,7 @@ class DrillRunner:
         while self.host.now() < begun + BASELINE_S or (not has_answered() and self.host.now() < begun + FIRST_ANSWER_S):
             broken = watcher.tick(TICK_S)
             if broken:
-                raise UserError(f"before the drill: {broken[0].message}")
+                raise UserError(f"before the drill: {broken[0].said}")
         silent = sorted(set(self.inputs.nodes) - set(streams.offsets))
         if silent:
             reason = "; ".join(filter(None, (streams.errors.get(node) for node in silent)))

@@ -10,7 +10,6 @@ from kvmha.errors import UserError
 from kvmha.features.migration import disks, guest_check, placement_check
 from kvmha.features.migration.context import MigrationContext
 from kvmha.features.migration.disk_copy import DiskCopy
-from kvmha.features.migration.guest_check import CheckResult
 from kvmha.features.migration.pacemaker_move import MOVED, PacemakerMove
 from kvmha.features.migration.prediction import measure_dirty_mib_s, predict_for_guest
 from kvmha.features.migration.preflight import choose_target
@@ -21,6 +20,7 @@ from kvmha.policy.migration import migration_devices
 from kvmha.policy.migration.disk_copy_plan import DiskCopyPlan
 from kvmha.policy.migration_prediction import MigrationPrediction
 from kvmha.policy.migration_preflight import Preflight, PreflightContext
+from kvmha.problem import Problem
 from kvmha.record import Record
 from kvmha.remedy import about, join
 from kvmha.store import decision_journal
@@ -43,7 +43,7 @@ class MigrationResult(Record):
     move: PacemakerMove
     is_well: bool
     """The guest has arrived, and is well."""
-    checks: tuple[CheckResult, ...] = ()
+    checks: tuple[Problem, ...] = ()
     was_interrupted: bool = False
     disk_copy: DiskCopy | None = None
 
@@ -122,10 +122,10 @@ def predict_planned(
 def refuse_impossible(preflight: Preflight, *, may_be_cold: bool) -> None:
     """Raise UserError for a move that would fail, and for one with downtime that nobody asked for."""
     if preflight.verdict == migration_devices.REFUSED:
-        reasons = [reason for reason in preflight.reasons if reason.effect == migration_devices.RULES_OUT]
+        reasons = [reason for reason in preflight.reasons if reason.level == migration_devices.RULES_OUT]
         raise UserError(join("; ", (reason.said for reason in reasons)))
     if preflight.verdict == migration_devices.COLD and not may_be_cold:
-        reasons = [reason for reason in preflight.reasons if reason.effect == migration_devices.FORBIDS]
+        reasons = [reason for reason in preflight.reasons if reason.level == migration_devices.FORBIDS]
         why = "; ".join(reason.said for reason in reasons)
         raise UserError(
             about(preflight.guest, f"cannot migrate live: {why} (--cold shuts it down and starts it there)")
@@ -182,7 +182,7 @@ def _run_move(
         move = PacemakerMove(context, guest, target, is_cold=plan.is_cold)
     before = guest_check.sample_performance(context, guest, guest.source) if compares_performance else None
     was_interrupted = run_move(context, move, reporter)
-    checks: tuple[CheckResult, ...] = ()
+    checks: tuple[Problem, ...] = ()
     is_well = False
     if move.state == MOVED:
         checks = guest_check.check_guest(context, move)

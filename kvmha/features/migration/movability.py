@@ -9,9 +9,9 @@ from kvmha.features.migration.prediction import measure_dirty_rates, predict_for
 from kvmha.features.migration.preflight import gather_preflight, record_preflight
 from kvmha.host import Host
 from kvmha.policy.migration import migration_devices
-from kvmha.policy.migration.migration_devices import MigrationReason
 from kvmha.policy.migration_prediction import MigrationPrediction
 from kvmha.policy.migration_preflight import Preflight, judge_migration
+from kvmha.problem import Problem
 from kvmha.remedy import about
 from kvmha.tools.domain import devices as domain_devices
 from kvmha.tools.domain import parse_identity
@@ -39,7 +39,7 @@ def judge_targets(
     return results
 
 
-def judge_definition(host: Host, path: str) -> tuple[MigrationReason, ...]:
+def judge_definition(host: Host, path: str) -> tuple[Problem, ...]:
     """Return what the devices in a file's definition mean for a migration. Raises UserError."""
     try:
         text = host.read_user_text(path)

@@ -90,7 +90,7 @@ def record_preflight(
     host: Host, view: PreflightContext, preflight: Preflight, others: Sequence[Preflight] = (), *, verb: str = "migrate"
 ) -> None:
     """Write a preflight to the journal, with those of the other nodes; ``verb`` is the command that it was made for."""
-    obstacles = [reason.said for reason in preflight.reasons if reason.effect != migration_devices.ALLOWS]
+    obstacles = [reason.said for reason in preflight.reasons if reason.level != migration_devices.ALLOWS]
     decision_journal.record(
         host,
         "preflight",

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from kvmha import alert
 from kvmha.actions.command_frame.frame import Operation
 from kvmha.features.backup import machine_backup
-from kvmha.features.backup.maintenance import Maintenance
+from kvmha.features.backup.maintenance import NEW_DAMAGE, Maintenance, describe
 from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.pull_round import FAILED, UPDATED, PullOutcome
 from kvmha.features.site.standby import Standby
@@ -19,7 +19,7 @@ from kvmha.policy.backups.backup_upkeep import RETRY_S
 from kvmha.policy.sites import site_pull
 from kvmha.policy.sites.site import REPLICA, Replica, SiteState, describe_pulled
 from kvmha.policy.sites.site_status import NOT_BACKED_UP
-from kvmha.remedy import without_subject
+from kvmha.remedy import problem_of, without_subject
 from kvmha.tools.restic import Restic
 
 if TYPE_CHECKING:
@@ -69,9 +69,9 @@ def maintain_repository(standby: Standby, operation: Operation) -> Iterator[Pull
         yield from (PullOutcome(guest=address, result=UPDATED, message=words) for address, words in maintenance.plan())
         return
     for problem in maintenance.run():
-        if problem.is_alert_due:
-            alert.tell(standby.host, "backup-damaged", problem.address, problem.sentence)
-        yield PullOutcome(guest=problem.address, result=FAILED, message=problem.problem)
+        if problem.code == NEW_DAMAGE:
+            alert.tell(standby.host, problem.code, problem.subject, describe(problem))
+        yield PullOutcome(guest=problem.subject, result=FAILED, message=problem_of(describe(problem)))
 
 
 class _MachineMaintenance(Maintenance):

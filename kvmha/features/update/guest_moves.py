@@ -115,7 +115,7 @@ class GuestMoves:
         self.reporter.move_over(result.move)
         if result.was_interrupted:
             raise KeyboardInterrupt
-        failed = [check.message for check in result.checks if not check.is_well]
+        failed = [check.said for check in result.checks if not check.is_well]
         return "" if result.is_well else result.move.reason or "; ".join(failed) or result.move.state
 
     def bring_back(self, node: str, guests: Iterable[str]) -> None:

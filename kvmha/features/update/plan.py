@@ -14,9 +14,9 @@ from kvmha.features.update import node_packages
 from kvmha.host import CommandError, Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.drills import drill_gates
-from kvmha.policy.drills.drill_gates import Gate
 from kvmha.policy.maintenance import package_updates
 from kvmha.policy.maintenance.update_plan import DEFAULT_BOOT_S, NodeUpdatePlan, order_nodes
+from kvmha.problem import Problem
 from kvmha.remedy import without_subject
 from kvmha.tools.network.service_clients import ProbeTarget
 
@@ -87,7 +87,7 @@ def _add_drain(context: MigrationContext, plan: NodeUpdatePlan) -> NodeUpdatePla
     return plan.replace(moves=drain.plan.items, drain_s=drain.plan.seconds, problems=(*plan.problems, *drain.refusals))
 
 
-def check_gates(access: NodeAccess) -> tuple[Gate, ...]:
+def check_gates(access: NodeAccess) -> tuple[Problem, ...]:
     """Return the gates of an update: those of drills that take a node away, for every node. Raises CommandError,
     UserError.
     """
@@ -100,13 +100,13 @@ def check_gates(access: NodeAccess) -> tuple[Gate, ...]:
         for member in snapshot.members
     )
     # A node is always updated from another one.
-    return tuple(gate for gate in gates if gate.name != drill_gates.PLACE)
+    return tuple(gate for gate in gates if gate.code != drill_gates.PLACE)
 
 
 def find_quorum_problem(host: Host, node: str) -> str:
     """Return why the cluster cannot do without a node now; empty if it can. Raises CommandError, UserError."""
     gate = drill_gates.check_quorum(cluster_source.gather_live_snapshot(host), node)
-    return "" if gate.is_open else gate.said
+    return "" if gate.is_well else gate.said
 
 
 def find_failure(host: Host) -> str:
@@ -117,7 +117,7 @@ def find_failure(host: Host) -> str:
 def find_disk_problem(host: Host) -> str:
     """Return which DRBD resources are not up to date on two nodes; empty if all are. Raises CommandError, UserError."""
     gate = drill_gates.check_disks(cluster_source.gather_live_snapshot(host))
-    return "" if gate.is_open else gate.said
+    return "" if gate.is_well else gate.said
 
 
 def choose_nodes(host: Host, node: str | None) -> tuple[str, ...]:

@@ -164,9 +164,9 @@ class UpdateRunner:
 
     def _check_gates(self) -> None:
         gates = update_plan.check_gates(self.access)
-        closed = [gate for gate in gates if not gate.is_open and gate.name not in self.run.despite]
+        closed = [gate for gate in gates if not gate.is_well and gate.code not in self.run.despite]
         if closed:
-            raise UserError(join("; ", (with_remedy(f"{gate.name}: {gate.said}", gate.remedy) for gate in closed)))
+            raise UserError(join("; ", (with_remedy(f"{gate.code}: {gate.said}", gate.remedy) for gate in closed)))
 
     def _plan_packages(self, node: NodeUpdate) -> NodeUpdate:
         """Return a node with the packages that there are for it now. Raises UserError if it cannot be updated."""

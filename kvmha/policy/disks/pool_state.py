@@ -11,7 +11,7 @@ from typing import Literal
 from kvmha.policy.disks.pools import FULL_PERCENT, PoolDisk, PoolUse
 from kvmha.policy.values.formats import format_age, format_bytes, format_count, format_first
 from kvmha.policy.values.units import DAY_S, HOUR_S
-from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, Level, Problem
+from kvmha.problem import BAD, POOL_KEYS, REDUCED, UNKNOWN, WELL, Level, Problem
 from kvmha.record import Record
 from kvmha.remedy import advise, join
 
@@ -65,6 +65,8 @@ class PoolSample(Record):
     alerted_level: Level | Literal[""] = ""
     """Of the last alert that this node has sent about it."""
 
+    _problem_keys = POOL_KEYS
+
 
 class PoolState(Record):
     """A pool as ``kvmha pool list`` shows it. Where each node has its own, the numbers are those of the fullest."""
@@ -85,6 +87,8 @@ class PoolState(Record):
     is_growth_known: bool = False
     full_in_s: float | None = None
     measured_at: float | None = None
+
+    _problem_keys = POOL_KEYS
 
     @property
     def remedy(self) -> str:

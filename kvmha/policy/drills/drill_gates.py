@@ -14,6 +14,7 @@ from kvmha.policy.cluster.cluster_snapshot import REDUCED, ClusterSnapshot
 from kvmha.policy.fencing import fencing_levels, fencing_proof, level_proofs
 from kvmha.policy.recovery import failover
 from kvmha.policy.values.time_window import DAY_MIN, parse_window
+from kvmha.problem import BAD, WELL, Problem
 from kvmha.record import Record
 from kvmha.remedy import advise
 
@@ -30,15 +31,6 @@ BACKUP = "backup"
 WINDOW = "window"
 REACH = "reach"
 GATES = (NODES, QUORUM, ROOM, FENCING, DISKS, REST, DRILLS, MIGRATION, PLACE, BACKUP, WINDOW, REACH)
-
-
-class Gate(Record):
-    """One thing that must hold: whether it does, why, and what to do where it does not."""
-
-    name: str
-    is_open: bool
-    said: str
-    remedy: str = ""
 
 
 class BackupState(Record):
@@ -74,7 +66,7 @@ class DrillContext(Record):
 
 def check_gates(
     snapshot: ClusterSnapshot, around: DrillContext, *, target: str, takes_node: bool, may_harm: bool = False
-) -> tuple[Gate, ...]:
+) -> tuple[Problem, ...]:
     """Return the gates of a drill on a node: for one that takes the node away, and one that interrupts what runs there,
     where a stop that fails afterwards takes the node away as well.
     """
@@ -97,27 +89,27 @@ def check_gates(
     return (*gates, _reach_gate(around.unreached))
 
 
-def _closed(name: str, said: str, remedy: str) -> Gate:
-    return Gate(name=name, is_open=False, said=said, remedy=remedy)
+def _closed(name: str, said: str, remedy: str) -> Problem:
+    return Problem(code=name, level=BAD, said=said, remedy=remedy)
 
 
-def join_gates(judgements: Iterable[tuple[Gate, ...]]) -> tuple[Gate, ...]:
+def join_gates(judgements: Iterable[tuple[Problem, ...]]) -> tuple[Problem, ...]:
     """Return the gates of several targets as one set: a gate is closed if it is closed for one of them."""
-    by_name: dict[str, Gate] = {}
+    by_name: dict[str, Problem] = {}
     for gate in (gate for gates in judgements for gate in gates):
-        if gate.name not in by_name or (by_name[gate.name].is_open and not gate.is_open):
-            by_name[gate.name] = gate
+        if gate.code not in by_name or (by_name[gate.code].is_well and not gate.is_well):
+            by_name[gate.code] = gate
     return tuple(by_name.values())
 
 
-def _nodes_gate(snapshot: ClusterSnapshot) -> Gate:
+def _nodes_gate(snapshot: ClusterSnapshot) -> Problem:
     away = [node.name for node in snapshot.members if not node.is_usable]
     if len(snapshot.members) < 2:
         return _closed(NODES, "only one node", "a drill needs another node that goes on")
     if away:
         message = f"{', '.join(away)} cannot run anything now"
         return _closed(NODES, message, "bring all nodes back first; " + advise("kvmha status", "says more"))
-    return Gate(name=NODES, is_open=True, said="all nodes can run guests")
+    return Problem(code=NODES, level=WELL, said="all nodes can run guests")
 
 
 def find_failures(snapshot: ClusterSnapshot) -> list[str]:
@@ -127,7 +119,7 @@ def find_failures(snapshot: ClusterSnapshot) -> list[str]:
     ]
 
 
-def _rest_gate(snapshot: ClusterSnapshot) -> Gate:
+def _rest_gate(snapshot: ClusterSnapshot) -> Problem:
     busy = [f"{resource.name} is {resource.pending.lower()}" for resource in snapshot.resources if resource.pending]
     blocked = [f"{resource.name} is blocked" for resource in snapshot.resources if resource.is_blocked]
     idle = [f"{guest.name} does not run" for guest in snapshot.guests if guest.is_wanted and not guest.nodes]
@@ -136,10 +128,10 @@ def _rest_gate(snapshot: ClusterSnapshot) -> Gate:
     if problems:
         message = "; ".join(problems[:3]) + (" ..." if len(problems) > 3 else "")
         return _closed(REST, message, "wait for its end, or fix it and clear the failure as kvmha status says")
-    return Gate(name=REST, is_open=True, said="nothing failed, nothing is under way")
+    return Problem(code=REST, level=WELL, said="nothing failed, nothing is under way")
 
 
-def _drills_gate(drills: Mapping[str, str]) -> Gate:
+def _drills_gate(drills: Mapping[str, str]) -> Problem:
     if drills:
         message = "; ".join(f"{drill} is run from {node}" for node, drill in sorted(drills.items()))
         return _closed(
@@ -148,20 +140,20 @@ def _drills_gate(drills: Mapping[str, str]) -> Gate:
             "wait for its end, or end it with "
             + advise("kvmha drill abort", node=min(drills), place=f"on {min(drills)}"),
         )
-    return Gate(name=DRILLS, is_open=True, said="no other node runs a drill")
+    return Problem(code=DRILLS, level=WELL, said="no other node runs a drill")
 
 
-def _reach_gate(unreached: Mapping[str, str]) -> Gate:
+def _reach_gate(unreached: Mapping[str, str]) -> Problem:
     if unreached:
         message = "; ".join(f"{node}: {why}" for node, why in unreached.items())
         remedy = "let root log in there by ssh without a password, and install kvmha there"
         if all("timed out" in why for why in unreached.values()):
             remedy = "check its load and its network, and try again"
         return _closed(REACH, message, remedy)
-    return Gate(name=REACH, is_open=True, said="every node can be reached")
+    return Problem(code=REACH, level=WELL, said="every node can be reached")
 
 
-def _migration_gate(snapshot: ClusterSnapshot, around: DrillContext) -> Gate:
+def _migration_gate(snapshot: ClusterSnapshot, around: DrillContext) -> Problem:
     """Judge moves, also those that somebody has ordered past the cluster, and all else that libvirt is busy with."""
     jobs = [
         f"{guest.name} is {guest.pending.lower()}" for guest in snapshot.guests if "migrat" in guest.pending.lower()
@@ -179,7 +171,7 @@ def _migration_gate(snapshot: ClusterSnapshot, around: DrillContext) -> Gate:
     if silent:
         message = f"{', '.join(silent)}: not known whether a guest is migrating"
         return _closed(MIGRATION, message, "see the gate reach")
-    return Gate(name=MIGRATION, is_open=True, said="no guest is migrating or being saved")
+    return Problem(code=MIGRATION, level=WELL, said="no guest is migrating or being saved")
 
 
 def judge_own_backups(snapshot: ClusterSnapshot, *, now: float) -> BackupState | None:
@@ -191,12 +183,12 @@ def judge_own_backups(snapshot: ClusterSnapshot, *, now: float) -> BackupState |
     return BackupState(is_fresh=not problems, said=message) if states else None
 
 
-def _backup_gate(backup: BackupState) -> Gate:
+def _backup_gate(backup: BackupState) -> Problem:
     remedy = "" if backup.is_fresh else "make a backup first"
-    return Gate(name=BACKUP, is_open=backup.is_fresh, said=backup.said, remedy=remedy)
+    return Problem(code=BACKUP, level=WELL if backup.is_fresh else BAD, said=backup.said, remedy=remedy)
 
 
-def check_quorum(snapshot: ClusterSnapshot, lost: str) -> Gate:
+def check_quorum(snapshot: ClusterSnapshot, lost: str) -> Problem:
     """Return the gate that the nodes that are online have quorum, without one that is named."""
     if not snapshot.is_quorate:
         return _closed(QUORUM, "the cluster has no quorum", advise("kvmha quorum", "shows why"))
@@ -212,20 +204,20 @@ def check_quorum(snapshot: ClusterSnapshot, lost: str) -> Gate:
             else "the nodes that are online would have no quorum"
         )
         return _closed(QUORUM, message, advise("kvmha quorum", "shows who would go on"))
-    return Gate(name=QUORUM, is_open=True, said=f"quorum remains with {', '.join(left)}")
+    return Problem(code=QUORUM, level=WELL, said=f"quorum remains with {', '.join(left)}")
 
 
-def _room_gate(snapshot: ClusterSnapshot) -> Gate:
+def _room_gate(snapshot: ClusterSnapshot) -> Problem:
     plans = placement.n_plus_one(snapshot)
     remedy = "" if plans.holds else "free some capacity"
     if plans.holds is None:
         names = [node.name for node in snapshot.members if node.memory_mib is None]
         names += [guest.name for guest in snapshot.guests if guest.memory_mib is None]
         remedy = f"set memory for {', '.join(names)} in cluster.yaml, or the utilization hv_memory"
-    return Gate(name=ROOM, is_open=plans.holds is True, said=plans.said, remedy=remedy)
+    return Problem(code=ROOM, level=WELL if plans.holds is True else BAD, said=plans.said, remedy=remedy)
 
 
-def _fencing_gate(snapshot: ClusterSnapshot, target: str, around: DrillContext) -> Gate:
+def _fencing_gate(snapshot: ClusterSnapshot, target: str, around: DrillContext) -> Problem:
     now = around.now
     if not snapshot.is_fencing_on:
         return _closed(FENCING, "fencing is off", fencing_levels.advise_fencing_on(snapshot))
@@ -243,39 +235,39 @@ def _fencing_gate(snapshot: ClusterSnapshot, target: str, around: DrillContext) 
     judged = fencing_proof.judge_paths(paths, snapshot.fence_trials, now=now)
     is_proven, message = fencing_proof.summarize_proofs(judged, now=now)
     remedy = "" if is_proven else advise(f"kvmha fence prove --node {target}", place="on every node")
-    return Gate(name=FENCING, is_open=is_proven is True, said=message, remedy=remedy)
+    return Problem(code=FENCING, level=WELL if is_proven is True else BAD, said=message, remedy=remedy)
 
 
-def _watchdog_gate(target: str, *, is_proven: bool, around: DrillContext) -> Gate:
+def _watchdog_gate(target: str, *, is_proven: bool, around: DrillContext) -> Problem:
     """Judge a node that only its watchdog fences: there is no device to ask."""
     if is_proven or around.tests_fencing:
-        return Gate(name=FENCING, is_open=True, said=f"its watchdog fences {target}")
+        return Problem(code=FENCING, level=WELL, said=f"its watchdog fences {target}")
     remedy = advise(f"kvmha drill run self-fencing --node {target} --destructive", "proves it")
     return _closed(FENCING, f"the watchdog of {target} is not proven", remedy)
 
 
-def check_disks(snapshot: ClusterSnapshot) -> Gate:
+def check_disks(snapshot: ClusterSnapshot) -> Problem:
     """Return the gate that every DRBD resource is up to date on two nodes."""
     disks = sorted({replica.disk for replica in snapshot.replicas})
     short = [disk for disk in disks if len(snapshot.up_to_date_nodes(disk)) < 2]
     if short:
         message = f"{', '.join(short)}: not up to date on two nodes"
         return _closed(DISKS, message, advise("kvmha drbd status", "shows the progress"))
-    return Gate(name=DISKS, is_open=True, said="every DRBD resource is up to date on two nodes")
+    return Problem(code=DISKS, level=WELL, said="every DRBD resource is up to date on two nodes")
 
 
-def _place_gate(target: str, here: str) -> Gate:
+def _place_gate(target: str, here: str) -> Problem:
     if target == here:
         message = f"{target}: the drill is run from this node, which would go down with it"
         return _closed(PLACE, message, "run it on another node")
-    return Gate(name=PLACE, is_open=True, said=f"the drill is run from {here}")
+    return Problem(code=PLACE, level=WELL, said=f"the drill is run from {here}")
 
 
-def _window_gate(window: str, minute: int) -> Gate:
+def _window_gate(window: str, minute: int) -> Problem:
     span = parse_window(window)
     if span is None:
         return _closed(WINDOW, f"invalid window: {window}", "write it as 22:00-04:00")
     first, last = span
     is_in = (minute - first) % DAY_MIN < (last - first) % DAY_MIN
     message = f"it is {minute // 60:02d}:{minute % 60:02d}, and the window is {window}"
-    return Gate(name=WINDOW, is_open=is_in, said=message, remedy="" if is_in else "wait for it")
+    return Problem(code=WINDOW, level=WELL if is_in else BAD, said=message, remedy="" if is_in else "wait for it")

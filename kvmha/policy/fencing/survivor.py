@@ -16,18 +16,16 @@ from kvmha.policy import placement
 from kvmha.policy.cluster.cluster_snapshot import (
     FENCING,
     GUEST,
-    REDUCED,
     ClusterSnapshot,
     Node,
     NodeFenceDevice,
     Resource,
 )
+from kvmha.policy.cluster.cluster_snapshot import REDUCED as DEGRADED
 from kvmha.policy.fencing.fencing_levels import predict_usual_course
 from kvmha.policy.placement import NPlusOne
 from kvmha.policy.recovery.failover import (
     RACE_MARGIN_S,
-    WARNING,
-    Caution,
     count_only_copies,
     find_data_holder,
     find_favoured_node,
@@ -37,6 +35,7 @@ from kvmha.policy.recovery.failover import (
     seconds_until_fenced,
     why_not_fence,
 )
+from kvmha.problem import CAUTION_KEYS, REDUCED, Problem
 from kvmha.record import Record
 
 SurvivorAct = Literal["change", "keep", "refuse"]
@@ -102,9 +101,11 @@ class SurvivorDecision(Record):
     """By fence device, what is to be laid over its pcmk_delay_base; over every other one nothing is."""
     now: Mapping[str, str] = {}
     """The same as it is now."""
-    cautions: tuple[Caution, ...] = ()
+    cautions: tuple[Problem, ...] = ()
     """Why it is refused, or what to know."""
     said: str = ""
+
+    _problem_keys = CAUTION_KEYS
 
 
 def choose_survivor(snapshot: ClusterSnapshot) -> SurvivorDecision:
@@ -181,7 +182,7 @@ def _is_under_way(resource: Resource) -> bool:
     return resource.pending not in ("", "Monitoring")
 
 
-def _obstacles(snapshot: ClusterSnapshot) -> Iterator[Caution]:
+def _obstacles(snapshot: ClusterSnapshot) -> Iterator[Problem]:
     """Yield why no delay can decide a split: it has begun already, or nothing can be delayed."""
     if not snapshot.is_fencing_on:
         yield _obstacle("fencing-off", "cluster", "fencing is off: no fence race decides a split")
@@ -198,7 +199,7 @@ def _obstacles(snapshot: ClusterSnapshot) -> Iterator[Caution]:
             yield _obstacle("no-device", node.name, f"{node.name} is fenced by its watchdog, which cannot be delayed")
 
 
-def _reasons_to_wait(snapshot: ClusterSnapshot, choice: SurvivorChoice | None) -> Iterator[Caution]:
+def _reasons_to_wait(snapshot: ClusterSnapshot, choice: SurvivorChoice | None) -> Iterator[Problem]:
     """Yield why a choice that no data depend on is put off: it would soon be another one, or the cause is shared."""
     for node in snapshot.members:
         if not node.is_unclean and (node.is_pending or not node.is_online):
@@ -216,12 +217,12 @@ def _reasons_to_wait(snapshot: ClusterSnapshot, choice: SurvivorChoice | None) -
             yield _obstacle("storm", choice.rival, f"{choice.rival} would be fenced: {reason}")
 
 
-def _not_whole(node: Node, state: str) -> Caution:
+def _not_whole(node: Node, state: str) -> Problem:
     return _obstacle("not-whole", node.name, f"{node.name} is {state}: nothing is changed until all nodes are well")
 
 
-def _obstacle(code: str, subject: str, message: str) -> Caution:
-    return Caution(code=code, severity=WARNING, subject=subject, said=message)
+def _obstacle(code: str, subject: str, message: str) -> Problem:
+    return Problem(code=code, level=REDUCED, subject=subject, said=message)
 
 
 def _failed_fence_devices(snapshot: ClusterSnapshot) -> set[str]:
@@ -237,7 +238,7 @@ def _nodes_with_shared_failures(snapshot: ClusterSnapshot) -> tuple[str, ...]:
     """
     where: dict[str, set[str]] = {}
     for failure in snapshot.failures:
-        if failure.rc not in REDUCED:
+        if failure.rc not in DEGRADED:
             where.setdefault(failure.resource, set()).add(failure.node)
     return tuple(sorted({node for nodes in where.values() if len(nodes) > 1 for node in nodes}))
 

@@ -5,11 +5,12 @@ A tag is stored, and never changes. When a record moves or is renamed, only its 
 
 from __future__ import annotations
 
+from kvmha.problem import CAUTION_KEYS, PLACEMENT_KEYS, PREFLIGHT_KEYS
+
 PLACES = {
     "admission": "placement.admission:Admission",
     "backup-record": "backups.backup_records:BackupRecord",
     "backup-settings": "backups.backup_plan:BackupSettings",
-    "caution": "recovery.failover:Caution",
     "cluster-backups": "backups.backup_plan:ClusterBackups",
     "cluster-node": "migration.preflight_context:ClusterNode",
     "cluster-snapshot": "cluster.cluster_snapshot:ClusterSnapshot",
@@ -45,7 +46,6 @@ PLACES = {
     "migration-limits": "migration_convergence:MigrationLimits",
     "migration-path": "migration.migration_path:MigrationPath",
     "migration-prediction": "migration_prediction:MigrationPrediction",
-    "migration-reason": "migration.migration_devices:MigrationReason",
     "migration-sample": "migration_convergence:MigrationSample",
     "migration-schedule": "migration_convergence:Schedule",
     "migration-step": "migration_convergence:MigrationStep",
@@ -58,7 +58,6 @@ PLACES = {
     "peer-knowledge": "drbd.peer_data:PeerKnowledge",
     "peer-node": "guests.start_checks:PeerNode",
     "placement-cluster": "placement.hosts_and_guests:PlacementCluster",
-    "placement-reason": "placement.hosts_and_guests:PlacementReason",
     "plan-moment": "cluster.action_times:PlanMoment",
     "planned-action": "cluster.scheduler_plan:PlannedAction",
     "planned-change": "cluster.scheduler_plan:PlannedChange",
@@ -95,3 +94,6 @@ PLACES = {
 """The module below kvmha.policy and the class, by the tag."""
 
 TAGS = {f"kvmha.policy.{place}": tag for tag, place in PLACES.items()}
+
+PROBLEM_TAGS = {CAUTION_KEYS: "caution", PREFLIGHT_KEYS: "migration-reason", PLACEMENT_KEYS: "placement-reason"}
+"""The tag of a Problem, by the keys that it is stored with."""

@@ -12,7 +12,8 @@ from __future__ import annotations
 import importlib
 import re
 
-from kvmha.policy.journal.decision_tags import PLACES, TAGS
+from kvmha.policy.journal.decision_tags import PLACES, PROBLEM_TAGS, TAGS
+from kvmha.problem import PLACEMENT_KEYS, Problem
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -234,16 +235,18 @@ def find_kind(name: str) -> DecisionKind | None:
     return next((kind for kind in KINDS if kind.name == name), None)
 
 
-def encode_value(value: Any) -> Any:
+def encode_value(value: Any, problem_keys: tuple[str, ...] = PLACEMENT_KEYS) -> Any:
     """Return a value as JSON can hold it, whole: those fields too that are at their defaults. Raises TypeError."""
+    if isinstance(value, Problem) and problem_keys in PROBLEM_TAGS:
+        return {RECORD: PROBLEM_TAGS[problem_keys], FIELDS: encode_value(value._to_json(problem_keys))}
     if isinstance(value, Record):
         place = f"{type(value).__module__}:{type(value).__name__}"
         if place not in TAGS:
             raise TypeError(f"{place} has no tag")
-        fields = {name: encode_value(getattr(value, name)) for name in value._fields}
+        fields = {name: encode_value(getattr(value, name), value._problem_keys) for name in value._fields}
         return {RECORD: TAGS[place], FIELDS: fields}
     if isinstance(value, (list, tuple)):
-        return [encode_value(inner) for inner in value]
+        return [encode_value(inner, problem_keys) for inner in value]
     if isinstance(value, (set, frozenset)):
         return [encode_value(inner) for inner in sorted(value)]
     if isinstance(value, dict):
@@ -265,7 +268,8 @@ def decode_value(value: Any) -> Any:
         raise UnreadableDecision(f"{value[RECORD]} has no fields")
     fields = {name: decode_value(inner) for name, inner in value[FIELDS].items()}
     try:
-        return _find_record(value[RECORD])(**fields)
+        record_type = Problem if value[RECORD] in PROBLEM_TAGS.values() else _find_record(value[RECORD])
+        return record_type(**record_type._from_json(fields))
     except TypeError as error:
         raise UnreadableDecision(str(error)) from None
 

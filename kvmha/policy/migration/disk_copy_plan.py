@@ -6,8 +6,9 @@ stands on another file, or is not a plain file, is refused. A file that others m
 
 from __future__ import annotations
 
-from kvmha.policy.migration.migration_devices import MigrationReason, make_refusal
+from kvmha.policy.migration.migration_devices import make_refusal
 from kvmha.policy.values.units import MIB
+from kvmha.problem import PREFLIGHT_KEYS, Problem
 from kvmha.record import Record
 
 
@@ -48,12 +49,14 @@ class DiskCopyPlan(Record):
     """The files to copy, or the reasons why none is."""
 
     files: tuple[DiskFile, ...]
-    reasons: tuple[MigrationReason, ...]
+    reasons: tuple[Problem, ...]
+
+    _problem_keys = PREFLIGHT_KEYS
 
 
 def plan_disk_copy(view: DiskCopyContext) -> DiskCopyPlan:
     """Return the files to copy; with any reason against it, none is."""
-    reasons: list[MigrationReason] = []
+    reasons: list[Problem] = []
     if not view.is_on_source:
         message = f"{view.guest}: its disks can only be copied by a command that runs on {view.source}"
         reasons.append(make_refusal("not-on-source", message))
@@ -69,7 +72,7 @@ def plan_disk_copy(view: DiskCopyContext) -> DiskCopyPlan:
     return DiskCopyPlan(files=() if reasons else going, reasons=tuple(reasons))
 
 
-def _file_reasons(file: DiskFile, target: str) -> list[MigrationReason]:
+def _file_reasons(file: DiskFile, target: str) -> list[Problem]:
     if file.kind != "file":
         message = (
             f"{file.path}: a {file.kind} and not a regular file (create one of that size on {target} and copy it there)"
@@ -93,7 +96,7 @@ def _file_reasons(file: DiskFile, target: str) -> list[MigrationReason]:
     return []
 
 
-def _storage_reasons(files: tuple[DiskFile, ...], view: DiskCopyContext) -> list[MigrationReason]:
+def _storage_reasons(files: tuple[DiskFile, ...], view: DiskCopyContext) -> list[Problem]:
     """Return the reasons for missing space; folders with exactly the same free space count as one file system."""
     needs: dict[int, int] = {}
     for file in files:

@@ -121,9 +121,7 @@ def _choose_target(
         preflight = candidate.preflight
         if preflight.verdict not in wanted:
             grave = [
-                reason.said
-                for reason in preflight.reasons
-                if preflight.verdict != REFUSED or reason.effect == RULES_OUT
+                reason.said for reason in preflight.reasons if preflight.verdict != REFUSED or reason.level == RULES_OUT
             ]
             reasons.append(grave[0] if grave else f"{mover.guest} cannot move to {preflight.target}")
         elif _missing_mib(mover, free.get(preflight.target, {})) > 0:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha.policy.migration import guest_performance
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import BAD, REDUCED, Problem
 from kvmha.record import Record
 
 TYPE_CHECKING = False
@@ -64,51 +65,42 @@ class GuestCondition(Record):
     performance: PerformanceSample | None = None
 
 
-class MigrationFinding(Record):
-    """Something that is not as it was before the migration."""
-
-    code: str
-    said: str
-    is_lost: bool = False
-    """It answered before, and does not any more."""
-
-
 def compare_views(
     before: GuestView, after: GuestView, cards: tuple[NetworkView, ...], *, source: str
-) -> tuple[MigrationFinding, ...]:
-    """Return what has changed with the migration; what did not answer before is not compared."""
+) -> tuple[Problem, ...]:
+    """Return what has changed with the migration: BAD if it answered before, and does not any more."""
     return (*_compare_answers(before, after), *_check_cards(cards, source))
 
 
-def _compare_answers(before: GuestView, after: GuestView) -> Iterator[MigrationFinding]:
+def _compare_answers(before: GuestView, after: GuestView) -> Iterator[Problem]:
     for probe, error in before.services.items():
         error_after = after.services.get(probe, "")
         if not error and error_after:
-            yield MigrationFinding(code="service", said=f"its service does not answer: {error_after}", is_lost=True)
+            yield Problem(code="service", said=f"its service does not answer: {error_after}", level=BAD)
     for address, mac in before.owners.items():
         owner = after.owners.get(address, "")
         if mac and owner != mac:
             answer = f"{owner} answers for {address} (expected {mac})" if owner else f"no answer for {address}"
-            yield MigrationFinding(code="address", said=answer, is_lost=True)
+            yield Problem(code="address", said=answer, level=BAD)
 
 
-def _check_cards(cards: tuple[NetworkView, ...], source: str) -> Iterator[MigrationFinding]:
+def _check_cards(cards: tuple[NetworkView, ...], source: str) -> Iterator[Problem]:
     for card in cards:
         if not card.is_learnt:
-            yield MigrationFinding(code="not-learnt", said=f"no frame from {card.mac} reaches {source}")
+            yield Problem(code="not-learnt", level=REDUCED, said=f"no frame from {card.mac} reaches {source}")
         if card.stray_frames:
             message = (
                 f"a switch still sends frames for {card.mac} to {source} ({card.stray_frames} in the last seconds)"
             )
-            yield MigrationFinding(code="old-port", said=message)
+            yield Problem(code="old-port", level=REDUCED, said=message)
 
 
-def compare_conditions(before: GuestCondition, after: GuestCondition) -> tuple[MigrationFinding, ...]:
+def compare_conditions(before: GuestCondition, after: GuestCondition) -> tuple[Problem, ...]:
     """Return what the guest has no more, or has now, and whether its clock and its performance are as before."""
     return (*_compare_traits(before.traits, after.traits), *_compare_measured(before, after))
 
 
-def _compare_traits(before: GuestTraits | None, after: GuestTraits | None) -> Iterator[MigrationFinding]:
+def _compare_traits(before: GuestTraits | None, after: GuestTraits | None) -> Iterator[Problem]:
     if before is None or after is None:
         return
     for code, subject, old, new in (
@@ -121,24 +113,23 @@ def _compare_traits(before: GuestTraits | None, after: GuestTraits | None) -> It
         parts = [f"without {', '.join(missing)}"] if missing else []
         parts += [f"with {', '.join(added)}"] if added else []
         if parts:
-            yield MigrationFinding(code=code, said=f"{subject} now {format_list(parts)}")
+            yield Problem(code=code, level=REDUCED, said=f"{subject} now {format_list(parts)}")
 
 
-def _compare_measured(before: GuestCondition, after: GuestCondition) -> Iterator[MigrationFinding]:
+def _compare_measured(before: GuestCondition, after: GuestCondition) -> Iterator[Problem]:
     if before.clock_offset_s is not None and after.clock_offset_s is not None:
         step = after.clock_offset_s - before.clock_offset_s
         if abs(step) >= CLOCK_STEP_S:
-            yield MigrationFinding(
-                code="clock", said=f"its clock went {'forward' if step > 0 else 'back'} by {abs(step):.1f} s"
-            )
+            message = f"its clock went {'forward' if step > 0 else 'back'} by {abs(step):.1f} s"
+            yield Problem(code="clock", level=REDUCED, said=message)
     comparison = guest_performance.compare_performance(before.performance, after.performance)
     if comparison is not None and comparison.is_worse:
-        yield MigrationFinding(code="performance", said=comparison.said)
+        yield Problem(code="performance", level=REDUCED, said=comparison.said)
 
 
-def judge(findings: tuple[MigrationFinding, ...]) -> CheckResult:
+def judge(findings: tuple[Problem, ...]) -> CheckResult:
     """Return the result of a check, one of RESULTS."""
-    if any(finding.is_lost for finding in findings):
+    if any(finding.level == BAD for finding in findings):
         return UNREACHABLE
     return CHANGED if findings else WELL
 

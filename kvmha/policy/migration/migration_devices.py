@@ -13,10 +13,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final, Literal
 
+from kvmha import problem
+from kvmha.problem import Level, Problem
 from kvmha.record import Record
 
 MigrationVerdict = Literal["live", "cold", "refused"]
-MigrationEffect = Literal["allows", "depends on the target", "forbids a live move", "rules it out"]
 
 LIVE: Final = "live"
 COLD: Final = "cold"
@@ -24,11 +25,11 @@ REFUSED: Final = "refused"
 VERDICTS: tuple[MigrationVerdict, ...] = (LIVE, COLD, REFUSED)
 """COLD: only with downtime, by a shutdown, a move and a start."""
 
-ALLOWS: Final = "allows"
-DEPENDS: Final = "depends on the target"
-FORBIDS: Final = "forbids a live move"
-RULES_OUT: Final = "rules it out"
-EFFECTS: tuple[MigrationEffect, ...] = (ALLOWS, DEPENDS, FORBIDS, RULES_OUT)
+ALLOWS: Final = problem.WELL
+DEPENDS: Final = problem.UNKNOWN
+FORBIDS: Final = problem.REDUCED
+RULES_OUT: Final = problem.BAD
+"""What the levels mean for a move; FORBIDS is of a live one."""
 
 
 class GuestDevice(Record):
@@ -40,20 +41,10 @@ class GuestDevice(Record):
     """Which one: a path, an address, a name of a network."""
 
 
-class MigrationReason(Record):
-    """One finding of a preflight."""
-
-    code: str
-    effect: MigrationEffect
-    """One of EFFECTS."""
-    said: str
-    numbers: dict[str, float] = {}  # noqa: RUF012 (a default that nobody changes: records are frozen)
-
-
-UNKNOWN: tuple[MigrationEffect, str] = (FORBIDS, "is not known to move")
+UNKNOWN: tuple[Level, str] = (FORBIDS, "is not known to move")
 
 # The kind of a device, its effect, and a sentence about it.
-DEVICE_EFFECTS: dict[str, tuple[MigrationEffect, str]] ={
+DEVICE_EFFECTS: dict[str, tuple[Level, str]] ={
     "disk-shared": (ALLOWS, "is reached over the network by both nodes"),
     "disk-file": (DEPENDS, "must be the same file on the target: a file system that both nodes mount"),
     "disk-block": (DEPENDS, "must be the same device on the target: SAN, iSCSI, or DRBD that is UpToDate there"),
@@ -117,34 +108,34 @@ DEVICE_EFFECTS: dict[str, tuple[MigrationEffect, str]] ={
 }  # fmt: skip
 
 
-def make_reason(code: str, effect: MigrationEffect, message: str, **numbers: float) -> MigrationReason:
+def make_reason(code: str, effect: Level, message: str, **numbers: float) -> Problem:
     """Return a finding of a preflight."""
-    return MigrationReason(code=code, effect=effect, said=message, numbers=numbers)
+    return Problem(code=code, level=effect, said=message, numbers=numbers)
 
 
-def make_refusal(code: str, message: str, **numbers: float) -> MigrationReason:
+def make_refusal(code: str, message: str, **numbers: float) -> Problem:
     """Return a finding that rules a move out."""
     return make_reason(code, RULES_OUT, message, **numbers)
 
 
-def sort_reasons(reasons: Iterable[MigrationReason]) -> tuple[MigrationReason, ...]:
+def sort_reasons(reasons: Iterable[Problem]) -> tuple[Problem, ...]:
     """Return reasons with the gravest first."""
-    return tuple(sorted(reasons, key=lambda reason: (-EFFECTS.index(reason.effect), reason.code, reason.said)))
+    return tuple(sorted(reasons, key=lambda reason: ([*problem.EFFECTS].index(reason.level), reason.code, reason.said)))
 
 
-def judge_devices(devices: tuple[GuestDevice, ...]) -> tuple[MigrationReason, ...]:
+def judge_devices(devices: tuple[GuestDevice, ...]) -> tuple[Problem, ...]:
     """Return what each device and setting means for a move, the gravest first."""
     reasons = []
     for device in devices:
         effect, sentence = DEVICE_EFFECTS.get(device.kind, UNKNOWN)
         name = f"{device.name} " if device.name else ""
-        reasons.append(MigrationReason(code=device.kind, effect=effect, said=f"{name}{sentence}"))
+        reasons.append(Problem(code=device.kind, level=effect, said=f"{name}{sentence}"))
     return sort_reasons(reasons)
 
 
-def combine_reasons(reasons: tuple[MigrationReason, ...]) -> MigrationVerdict:
+def combine_reasons(reasons: tuple[Problem, ...]) -> MigrationVerdict:
     """Return the verdict that some reasons come to."""
-    effects = {reason.effect for reason in reasons}
+    effects = {reason.level for reason in reasons}
     if RULES_OUT in effects:
         return REFUSED
     return COLD if FORBIDS in effects else LIVE

@@ -8,13 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.policy.migration.migration_devices import (
-    ALLOWS,
-    DEPENDS,
-    FORBIDS,
-    MigrationReason,
-    make_reason,
-)
+from kvmha.policy.migration.migration_devices import ALLOWS, DEPENDS, FORBIDS, make_reason
+from kvmha.problem import Problem
 from kvmha.record import Record
 
 
@@ -44,7 +39,7 @@ class MigrationPath(Record):
 
 def judge_path(
     path: MigrationPath, *, guest: str, source: str, target: str, memory_mib: float | None, limit_s: float | None
-) -> tuple[MigrationReason, ...]:
+) -> tuple[Problem, ...]:
     """Return the reasons for and against a path; ``limit_s`` is the time that the migration has."""
     reasons = [
         *_address_reasons(path, guest, source),
@@ -65,13 +60,13 @@ def judge_path(
     return tuple(reasons)
 
 
-def _address_reasons(path: MigrationPath, guest: str, source: str) -> Iterator[MigrationReason]:
+def _address_reasons(path: MigrationPath, guest: str, source: str) -> Iterator[Problem]:
     if path.unknown_host:
         message = f"{source}: no address known for {path.unknown_host}, where the memory of {guest} would go"
         yield make_reason("address-unknown", FORBIDS, message)
 
 
-def _mtu_reasons(path: MigrationPath, target: str) -> Iterator[MigrationReason]:
+def _mtu_reasons(path: MigrationPath, target: str) -> Iterator[Problem]:
     if path.mtu is None or path.carries_mtu is None:
         return
     if path.carries_mtu:
@@ -84,7 +79,7 @@ def _mtu_reasons(path: MigrationPath, target: str) -> Iterator[MigrationReason]:
     yield make_reason("mtu-blocked", FORBIDS, message, mtu=path.mtu)
 
 
-def _login_reasons(path: MigrationPath, source: str, target: str) -> Iterator[MigrationReason]:
+def _login_reasons(path: MigrationPath, source: str, target: str) -> Iterator[Problem]:
     if path.tried_from and source and path.tried_from != source:
         message = f"{target}: a login from {source} was not tested, only from {path.tried_from}"
         yield make_reason("login-untried", DEPENDS, message)
@@ -95,7 +90,7 @@ def _login_reasons(path: MigrationPath, source: str, target: str) -> Iterator[Mi
         yield make_reason("tls", FORBIDS if path.is_tls_expired else DEPENDS, path.tls_problem)
 
 
-def _post_copy_reasons(path: MigrationPath, target: str) -> Iterator[MigrationReason]:
+def _post_copy_reasons(path: MigrationPath, target: str) -> Iterator[Problem]:
     if path.unprivileged_faults is None or path.unprivileged_faults == "1":
         return
     wanted = f"vm.unprivileged_userfaultfd=1 on {target}, or a QEMU that runs as root there"

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from kvmha.policy.hosts.processors import CpuComparison
-from kvmha.policy.migration.migration_devices import GuestDevice, MigrationReason, MigrationVerdict
+from kvmha.policy.migration.migration_devices import GuestDevice, MigrationVerdict
 from kvmha.policy.migration.migration_path import MigrationPath
+from kvmha.problem import PREFLIGHT_KEYS, Problem
 from kvmha.record import Record
 
 # libvirt's answers to whether a host has a processor's features (virCPUCompareResult).
@@ -157,7 +158,9 @@ class Preflight(Record):
     source: str
     target: str
     verdict: MigrationVerdict
-    reasons: tuple[MigrationReason, ...]
+    reasons: tuple[Problem, ...]
+
+    _problem_keys = PREFLIGHT_KEYS
 
     @property
     def touched(self) -> str:

@@ -13,15 +13,10 @@ from typing import Final, Literal
 
 from kvmha.policy.drbd.replica import UP_TO_DATE
 from kvmha.policy.placement.host_fit import location_score, reasons_against
-from kvmha.policy.placement.hosts_and_guests import (
-    MEMORY_UNKNOWN,
-    NPlusOne,
-    PlacementCluster,
-    PlacementReason,
-    StrandedGuest,
-)
+from kvmha.policy.placement.hosts_and_guests import MEMORY_UNKNOWN, NPlusOne, PlacementCluster, StrandedGuest
 from kvmha.policy.placement.loss_plans import PlacementIndex, has_plan, plan_losses, plan_server_room_losses
 from kvmha.policy.values.formats import format_list, format_mib
+from kvmha.problem import PLACEMENT_KEYS, Problem
 from kvmha.record import Record
 from kvmha.remedy import about
 
@@ -41,9 +36,11 @@ class Admission(Record):
 
     act: AdmissionAct
     """admit or refuse."""
-    reasons: tuple[PlacementReason, ...] = ()
+    reasons: tuple[Problem, ...] = ()
     repairs: tuple[tuple[str, ...], ...] = ()
     """The losses for which there was no plan before, and is one after."""
+
+    _problem_keys = PLACEMENT_KEYS
 
     @property
     def is_admitted(self) -> bool:
@@ -80,7 +77,7 @@ def judge_admission(before: PlacementCluster, after: PlacementCluster) -> Admiss
     return Admission(act=REFUSE if is_refused else ADMIT, reasons=(*placed, *reasons), repairs=tuple(sorted(repaired)))
 
 
-def _server_room_reasons(before: PlacementCluster, after: PlacementCluster) -> list[PlacementReason]:
+def _server_room_reasons(before: PlacementCluster, after: PlacementCluster) -> list[Problem]:
     """Return the reasons against an act by the losses of server rooms; to describe the rooms takes no place away."""
     was = plan_server_room_losses(before.replace(server_rooms=after.server_rooms))
     becomes = plan_server_room_losses(after)
@@ -135,7 +132,7 @@ def _is_last_host(cluster: PlacementCluster, name: str, lost: tuple[str, ...]) -
 
 def _stranded_reason(
     before: PlacementCluster, lost: tuple[str, ...], stranded: StrandedGuest, server_room: str = ""
-) -> PlacementReason:
+) -> Problem:
     what = f"server room {server_room}" if server_room else format_list(lost)
     guest = stranded.guest
     short = stranded.short_mib
@@ -144,16 +141,16 @@ def _stranded_reason(
         said = f"would no longer fit after a loss of {what}{lacks}; without this change the guest fits"
     else:
         said = f"would not fit after a loss of {what}{lacks}; the guests that run now do fit"
-    return PlacementReason(
+    return Problem(
         code=N_PLUS_ONE,
         subject=guest,
-        place=lost[0],
+        node=lost[0],
         numbers={} if short is None else {"short": short},
         said=about(guest, said),
     )
 
 
-def misplaced_reasons(before: PlacementCluster, after: PlacementCluster) -> tuple[PlacementReason, ...]:
+def misplaced_reasons(before: PlacementCluster, after: PlacementCluster) -> tuple[Problem, ...]:
     """Return why guests that the act puts on a host may not run there; what ran there before is none of its doing."""
     where = {guest.name: guest.node for guest in before.guests}
     return tuple(
@@ -173,14 +170,14 @@ def move_guest(cluster: PlacementCluster, guest: str, host: str) -> PlacementClu
     )
 
 
-def why_not_drain(cluster: PlacementCluster, host: str) -> tuple[PlacementReason, ...]:
+def why_not_drain(cluster: PlacementCluster, host: str) -> tuple[Problem, ...]:
     """Return why a host cannot be drained: the guests for which the others have no place; empty if it can.
 
     A drain is what the reserve is for, so that nothing is left of it afterwards does not speak against it.
     """
     plan = plan_losses(cluster).plan(host)
     if cluster.host(host) is None:
-        return (PlacementReason(code="unknown", subject="", place=host, said=f"no such node: {host}"),)
+        return (Problem(code="unknown", subject="", node=host, said=f"no such node: {host}"),)
     if plan is None:
         # A host that takes no guests any more may still run some.
         survey = PlacementIndex(cluster)
@@ -188,5 +185,5 @@ def why_not_drain(cluster: PlacementCluster, host: str) -> tuple[PlacementReason
             return ()
         running = ", ".join(sorted(survey.bins.guests[host]))
         message = f"{host}: the other nodes have no capacity for all that runs there: {running}"
-        return (PlacementReason(code="memory", subject=running, place=host, said=message),)
+        return (Problem(code="memory", subject=running, node=host, said=message),)
     return tuple(reason for stranded in plan.stranded for reason in stranded.reasons)

@@ -16,9 +16,9 @@ from kvmha.policy.placement.hosts_and_guests import (
     GuestDemand,
     HostCapacity,
     PlacementCluster,
-    PlacementReason,
 )
 from kvmha.policy.values.formats import format_mib
+from kvmha.problem import PLACEMENT_KEYS, Problem
 from kvmha.record import Record
 
 MEMORY = "memory"
@@ -65,7 +65,7 @@ def location_score(guest: GuestDemand, host: str) -> int:
     return guest.scores.get(host, guest.default_score)
 
 
-def static_reasons(guest: GuestDemand, host: HostCapacity) -> Iterator[PlacementReason]:
+def static_reasons(guest: GuestDemand, host: HostCapacity) -> Iterator[Problem]:
     """Yield what keeps a guest from a host even if nothing else runs there."""
     if not host.is_available:
         yield _reason(UNAVAILABLE, guest, host, f"is {host.why_unavailable or 'not available'}")
@@ -99,7 +99,7 @@ def static_reasons(guest: GuestDemand, host: HostCapacity) -> Iterator[Placement
             yield _reason("replica", guest, host, f"its {replica} is {disk}" if disk else f"it has no {replica}")
 
 
-def _missing_files(guest: GuestDemand, host: HostCapacity) -> Iterator[PlacementReason]:
+def _missing_files(guest: GuestDemand, host: HostCapacity) -> Iterator[Problem]:
     """Yield that a host lacks files of a guest, or that nobody knows it and another host that may run it lacks them."""
     missing = guest.missing.get(host.name)
     if missing:
@@ -124,7 +124,7 @@ def _missing_features(
     wanted: tuple[str, ...],
     there: tuple[str, ...] | None,
     problem: str,
-) -> Iterator[PlacementReason]:
+) -> Iterator[Problem]:
     if not wanted:
         return
     if there is None:
@@ -135,10 +135,8 @@ def _missing_features(
         yield _reason(code, guest, host, f"{problem} {', '.join(lacking)}")
 
 
-def _reason(code: str, guest: GuestDemand, host: HostCapacity, message: str, **numbers: int) -> PlacementReason:
-    return PlacementReason(
-        code=code, subject=guest.name, place=host.name, numbers=numbers, said=f"{host.name}: {message}"
-    )
+def _reason(code: str, guest: GuestDemand, host: HostCapacity, message: str, **numbers: int) -> Problem:
+    return Problem(code=code, subject=guest.name, node=host.name, numbers=numbers, said=f"{host.name}: {message}")
 
 
 class Bins:
@@ -193,7 +191,7 @@ class Bins:
         lacks = {kind: amount - left.get(kind, 0) for kind, amount in usage.items()}
         return {kind: amount for kind, amount in lacks.items() if amount > 0}
 
-    def why_full(self, guest: GuestDemand, host: str, usage: Mapping[str, int]) -> Iterator[PlacementReason]:
+    def why_full(self, guest: GuestDemand, host: str, usage: Mapping[str, int]) -> Iterator[Problem]:
         """Yield what keeps a guest from a host because of what else runs there."""
         room_of = self.hosts[host]
         if self.unknown[host]:
@@ -254,7 +252,7 @@ def find_colocated(cluster: PlacementCluster) -> dict[str, tuple[str, ...]]:
     return groups
 
 
-def reasons_against(cluster: PlacementCluster, guest: str, host: str) -> tuple[PlacementReason, ...]:
+def reasons_against(cluster: PlacementCluster, guest: str, host: str) -> tuple[Problem, ...]:
     """Return everything that keeps a guest from a host, with all that runs there; empty if it may run there.
 
     Guests that must run where it does are counted with it. A guest or host that is not in the cluster has the reason
@@ -264,26 +262,26 @@ def reasons_against(cluster: PlacementCluster, guest: str, host: str) -> tuple[P
     place = cluster.host(host)
     if need is None or place is None:
         message = f"no such guest: {guest}" if need is None else f"no such node: {host}"
-        return (PlacementReason(code="unknown", subject=guest, place=host, said=message),)
+        return (Problem(code="unknown", subject=guest, node=host, said=message),)
     bins = Bins(cluster)
     kept_apart = find_separations(cluster)
     members = [member for member in map(cluster.guest, find_colocated(cluster)[guest]) if member is not None]
     for member in members:
         if member.node == host:
             bins.take(member.name, host)
-    reasons: list[PlacementReason] = []
+    reasons: list[Problem] = []
     for member in members:
         demand = member.replace(apart=tuple(sorted(kept_apart[member.name])))
         reasons += static_reasons(demand, place)
         reasons += bins.why_full(demand, host, bins.usages[member.name] or {})
         bins.put(member.name, host)
-    by_message: dict[str, PlacementReason] = {}
+    by_message: dict[str, Problem] = {}
     for reason in reasons:
         by_message.setdefault(reason.said, reason)
     return tuple(by_message.values())
 
 
-def find_missing_files(cluster: PlacementCluster, guest: str, *, without: str = "") -> tuple[PlacementReason, ...]:
+def find_missing_files(cluster: PlacementCluster, guest: str, *, without: str = "") -> tuple[Problem, ...]:
     """Return for each host on which a guest could start, but for one, which files it lacks; empty if one lacks none.
 
     A reason without numbers says that this is not known.
@@ -309,7 +307,9 @@ class HostChoice(Record):
     score: int
     left_mib: int | None
     """What would be free beside the guest; negative where it does not fit, None where that is not known."""
-    reasons: tuple[PlacementReason, ...]
+    reasons: tuple[Problem, ...]
+
+    _problem_keys = PLACEMENT_KEYS
 
 
 def rank_hosts(cluster: PlacementCluster, guest: str) -> tuple[HostChoice, ...]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from kvmha.policy.values.formats import format_list, format_mib
+from kvmha.problem import PLACEMENT_KEYS, Problem
 from kvmha.record import Record
 
 BASE_MIB = 160
@@ -108,18 +109,6 @@ class PlacementCluster(Record):
         return next((guest for guest in self.guests if guest.name == name), None)
 
 
-class PlacementReason(Record):
-    """One thing that speaks for or against; code branches on ``code``, people read ``said``."""
-
-    code: str
-    subject: str
-    """The guest."""
-    place: str = ""
-    """The host, or empty."""
-    numbers: Mapping[str, int] = {}
-    said: str = ""
-
-
 class StrandedGuest(Record):
     """A guest for which no host is left, and why not on each."""
 
@@ -128,14 +117,16 @@ class StrandedGuest(Record):
     """How much memory lacks on the host that comes nearest; None where memory is not what lacks, or not known."""
     nearest: str
     """That host; empty for none."""
-    reasons: tuple[PlacementReason, ...]
+    reasons: tuple[Problem, ...]
+
+    _problem_keys = PLACEMENT_KEYS
 
     @property
     def is_unknown(self) -> bool:
         """Whether it might have a place if all sizes were known."""
         against: dict[str, set[str]] = {}
         for reason in self.reasons:
-            against.setdefault(reason.place, set()).add(reason.code)
+            against.setdefault(reason.node, set()).add(reason.code)
         return any(place and codes == {MEMORY_UNKNOWN} for place, codes in against.items())
 
 

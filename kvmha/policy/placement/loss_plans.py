@@ -11,15 +11,9 @@ from collections.abc import Mapping
 from itertools import combinations
 
 from kvmha.policy.placement.host_fit import MEMORY, Bins, find_colocated, find_separations, host_room, static_reasons
-from kvmha.policy.placement.hosts_and_guests import (
-    GuestDemand,
-    LossPlan,
-    NPlusOne,
-    PlacementCluster,
-    PlacementReason,
-    StrandedGuest,
-)
+from kvmha.policy.placement.hosts_and_guests import GuestDemand, LossPlan, NPlusOne, PlacementCluster, StrandedGuest
 from kvmha.policy.placement.packing import STEPS, Packer, PackingItem
+from kvmha.problem import Problem
 
 STEPS_OF_ALL = 4_000
 """How many placements the search may try for all plans together where the straight way does not place all."""
@@ -149,7 +143,7 @@ def explain_stranded(
     """
     need = survey.guests[guest]
     demand = need.replace(apart=tuple(sorted(survey.apart[guest])))
-    reasons: list[PlacementReason] = []
+    reasons: list[Problem] = []
     nearest: tuple[int, str] | None = None
     survivors = sorted((host for host in survey.cluster.hosts if host.name not in lost), key=lambda host: host.name)
     explained = survivors if is_full else survivors[:1]
@@ -167,7 +161,7 @@ def explain_stranded(
             if not survivors
             else f"{guest}: a guest that it is colocated with is on another node"
         )
-        reasons = [PlacementReason(code="no-host", subject=guest, said=message)]
+        reasons = [Problem(code="no-host", subject=guest, said=message)]
     return StrandedGuest(
         guest=guest,
         short_mib=None if nearest is None else nearest[0],

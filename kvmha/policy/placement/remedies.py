@@ -87,8 +87,9 @@ def _memory_remedies(survey: PlacementIndex, plan: LossPlan) -> Iterator[Remedy]
     short: dict[str, int] = {}
     for stranded in plan.stranded:
         for reason in stranded.reasons:
-            if reason.code == MEMORY and MEMORY in survey.bins.left[reason.place]:
-                short[reason.place] = min(reason.numbers["short"], short.get(reason.place, reason.numbers["short"]))
+            if reason.code == MEMORY and MEMORY in survey.bins.left[reason.node]:
+                mib = int(reason.numbers["short"])
+                short[reason.node] = min(mib, short.get(reason.node, mib))
     best: Remedy | None = None
     usages = (survey.bins.usages[stranded.guest] or {} for stranded in plan.stranded)
     most = sum(usage.get(MEMORY, 0) for usage in usages)

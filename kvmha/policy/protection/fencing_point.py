@@ -132,7 +132,7 @@ def _advise_test(
     return advise(
         command,
         node="" if tester == here else tester,
-        condition=condition or ("" if all(gate.is_open for gate in gates) else "when all else is well:"),
+        condition=condition or ("" if all(gate.is_well for gate in gates) else "when all else is well:"),
     )
 
 

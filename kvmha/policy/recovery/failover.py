@@ -8,22 +8,17 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from typing import Final, Literal
 
 from kvmha.policy import quorum
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.fencing import fencing_levels
 from kvmha.policy.fencing.fencing_levels import WATCHDOG, takes_priority_delay
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import BAD, CAUTION_KEYS, REDUCED, WELL, Level, Problem
 from kvmha.record import Record
 
 RACE_MARGIN_S = 1.0
 """Two fencings that are nearer to each other than this may both go through: about as long as one call takes."""
-
-Severity = Literal["error", "warning", "note"]
-ERROR: Final = "error"
-WARNING: Final = "warning"
-NOTE: Final = "note"
 
 
 class FailureEvent(Record):
@@ -58,15 +53,6 @@ class FailureEvent(Record):
         )
 
 
-class Caution(Record):
-    """A warning or a note about a prediction; ``code`` is for programs."""
-
-    code: str
-    severity: Severity
-    subject: str
-    said: str
-
-
 class PredictedFencing(Record):
     """A node that is fenced: by which nodes it is asked for, with which devices, and how long that takes."""
 
@@ -94,7 +80,9 @@ class FailoverOutlook(Record):
     race: str = ""
     """Where both halves fence each other, how that ends."""
     said: tuple[str, ...] = ()
-    warnings: tuple[Caution, ...] = ()
+    warnings: tuple[Problem, ...] = ()
+
+    _problem_keys = CAUTION_KEYS
 
 
 def quorum_settings(snapshot: ClusterSnapshot) -> tuple[quorum.QuorumSettings, bool]:
@@ -308,28 +296,28 @@ def describe_no_quorum(snapshot: ClusterSnapshot, members: tuple[str, ...]) -> s
 
 def _quorum_warnings(
     snapshot: ClusterSnapshot, judgement: quorum.SplitJudgement, *, is_assumed: bool, is_race: bool
-) -> list[Caution]:
+) -> list[Problem]:
     warnings = []
     if is_assumed:
         message = "no corosync.conf is known: one vote for each node is assumed, and two_node for a pair"
-        warnings.append(Caution(code="votes-assumed", severity=NOTE, subject="quorum", said=message))
+        warnings.append(Problem(code="votes-assumed", level=WELL, subject="quorum", said=message))
     for message in judgement.warnings:
-        severity: Severity = WARNING if is_race else ERROR
-        warnings.append(Caution(code="quorum", severity=severity, subject="quorum", said=message))
+        level: Level = REDUCED if is_race else BAD
+        warnings.append(Problem(code="quorum", level=level, subject="quorum", said=message))
     if snapshot.quorum_policy == "ignore" and any(not verdict.part.is_quorate for verdict in judgement.parts):
         message = "no-quorum-policy=ignore: a part without quorum starts guests that may run elsewhere"
-        warnings.append(Caution(code="no-quorum-ignored", severity=ERROR, subject="no-quorum-policy", said=message))
+        warnings.append(Problem(code="no-quorum-ignored", level=BAD, subject="no-quorum-policy", said=message))
     return warnings
 
 
 def _fencing_warnings(
     snapshot: ClusterSnapshot, fencings: tuple[PredictedFencing, ...], trouble: FailureEvent
-) -> Iterable[Caution]:
+) -> Iterable[Problem]:
     for fencing in fencings:
         node = snapshot.node(fencing.node)
         if not snapshot.is_fencing_on:
             message = f"fencing is off: the resources of {fencing.node} start elsewhere while they may still run there"
-            yield Caution(code="fencing-off", severity=ERROR, subject=fencing.node, said=message)
+            yield Problem(code="fencing-off", level=BAD, subject=fencing.node, said=message)
         elif fencing.fails:
             why = "nothing can fence it" if not fencing.devices else "its fencing fails"
             if not fencing.devices and node is not None and node.fencing:
@@ -339,37 +327,37 @@ def _fencing_warnings(
                 elif fencing.node in trouble.without_mains:
                     why = "its management controller has no power, and no other level can fence it"
             message = f"{why}: its resources count as running there, and start nowhere else"
-            yield Caution(code="not-fenced", severity=ERROR, subject=fencing.node, said=message)
+            yield Problem(code="not-fenced", level=BAD, subject=fencing.node, said=message)
         elif node is not None and node.fenced_at is None:
             brake = why_not_fence(snapshot, fencing.node, ())
             # A bare pcs stonith fence would cut the power of whatever runs there.
             tried = f"test it before it is needed: kvmha fence prove --node {fencing.node} --power-cycle"
             advice = f"do not test it now: {brake}" if brake else tried
             message = f"its fencing was never seen to succeed; {advice}"
-            yield Caution(code="fencing-unproven", severity=WARNING, subject=fencing.node, said=message)
+            yield Problem(code="fencing-unproven", level=REDUCED, subject=fencing.node, said=message)
         yield from _device_warnings(snapshot, fencing)
 
 
-def _device_warnings(snapshot: ClusterSnapshot, fencing: PredictedFencing) -> Iterable[Caution]:
+def _device_warnings(snapshot: ClusterSnapshot, fencing: PredictedFencing) -> Iterable[Problem]:
     for name in fencing.devices:
         resource = snapshot.resource(name)
         if resource is None:
             continue
         if resource.is_failed or any(failure.resource == name for failure in snapshot.failures):
             message = f"the fence device {name} has failed; the fencing of {fencing.node} may fail too"
-            yield Caution(code="fence-device-failed", severity=ERROR, subject=name, said=message)
+            yield Problem(code="fence-device-failed", level=BAD, subject=name, said=message)
         elif not resource.nodes:
             message = f"the fence device {name} is stopped: nothing monitors whether it answers"
-            yield Caution(code="fence-device-stopped", severity=WARNING, subject=name, said=message)
+            yield Problem(code="fence-device-stopped", level=REDUCED, subject=name, said=message)
 
 
-def _shared_cause_warnings(snapshot: ClusterSnapshot, trouble: FailureEvent) -> Iterable[Caution]:
+def _shared_cause_warnings(snapshot: ClusterSnapshot, trouble: FailureEvent) -> Iterable[Problem]:
     for suffering in (trouble.cut, trouble.without_storage):
         for name in suffering:
             reason = why_not_fence(snapshot, name, suffering, gone=trouble.dead)
             if reason:
                 code = "shared-cause" if len(suffering) > 1 else "last-node"
-                yield Caution(code=code, severity=WARNING, subject=name, said=reason)
+                yield Problem(code=code, level=REDUCED, subject=name, said=reason)
 
 
 def why_not_fence(

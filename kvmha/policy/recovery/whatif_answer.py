@@ -16,8 +16,9 @@ from kvmha.policy.cluster.scheduler_plan import PlannedChange, PlannedTransition
 from kvmha.policy.cluster.stopped_resources import NO_PLACE, NOT_STARTED, explain_no_start
 from kvmha.policy.placement import admission, node_attributes
 from kvmha.policy.recovery import failover
-from kvmha.policy.recovery.failover import ERROR, NOTE, WARNING, Caution, FailoverOutlook, FailureEvent
+from kvmha.policy.recovery.failover import FailoverOutlook, FailureEvent
 from kvmha.policy.timing import TimeRange, exact_time
+from kvmha.problem import BAD, CAUTION_KEYS, REDUCED, WELL, Problem
 from kvmha.record import Record
 from kvmha.remedy import about, with_remedy
 
@@ -64,8 +65,10 @@ class SimulatedEvents(Record):
     rounds: tuple[PlannedTransition, ...]
     is_voluntary: bool = False
     """They are nothing that happens to a cluster, but what somebody wants to do: a guest more, or a move."""
-    known: tuple[Caution, ...] = ()
+    known: tuple[Problem, ...] = ()
     """What was to be said before anything was asked."""
+
+    _problem_keys = CAUTION_KEYS
 
 
 class Phase(Record):
@@ -75,8 +78,10 @@ class Phase(Record):
     outlook: FailoverOutlook
     moments: tuple[PlanMoment, ...]
     fates: tuple[Fate, ...]
-    cautions: tuple[Caution, ...]
+    cautions: tuple[Problem, ...]
     over: TimeRange
+
+    _problem_keys = CAUTION_KEYS
 
 
 class Answer(Record):
@@ -91,8 +96,8 @@ class Answer(Record):
 
     @property
     def is_alarming(self) -> bool:
-        """Whether anything of the severity error was found."""
-        return any(caution.severity == ERROR for phase in self.phases for caution in phase.cautions)
+        """Whether anything of the level error was found."""
+        return any(caution.level == BAD for phase in self.phases for caution in phase.cautions)
 
 
 def judge_events(asked: tuple[SimulatedEvents, ...], *, bandwidth: float) -> tuple[Phase, ...]:
@@ -272,14 +277,14 @@ def _predict_fate(
 
 def find_cautions(
     before: ClusterSnapshot, planned: ClusterSnapshot, outlook: FailoverOutlook, found: tuple[Fate, ...]
-) -> Iterator[Caution]:
+) -> Iterator[Problem]:
     """Yield where the plan would not work in reality, or should be known; ``planned`` is the cluster at its end."""
     yield from outlook.warnings
     explained = 0
     for fate in found:
         if fate.how in (HELD, TWICE):
             code = "held" if fate.how == HELD else "runs-twice"
-            yield Caution(code=code, severity=ERROR, subject=fate.name, said=fate.said)
+            yield Problem(code=code, level=BAD, subject=fate.name, said=fate.said)
         elif fate.how in (STOPS, DOWN) and (
             fate.before or (fate.kind == GUEST and not _was_stopped(before, fate.name))
         ):
@@ -289,11 +294,11 @@ def find_cautions(
                 explained += 1
                 head, reasons = explain_no_start(planned, fate.name)
                 message = about(f"it does not {verb}", with_remedy(head, reasons))
-            yield Caution(code="not-recovered", severity=ERROR, subject=fate.name, said=message)
+            yield Problem(code="not-recovered", level=BAD, subject=fate.name, said=message)
         end = fate.answers or fate.back
         if fate.limit_s is not None and end is not None and end.usual_s > fate.limit_s:
             message = f"it is back after {end.usual_s:.1f} s as a rule (limit {fate.limit_s:g} s)"
-            yield Caution(code="limit", severity=WARNING, subject=fate.name, said=message)
+            yield Problem(code="limit", level=REDUCED, subject=fate.name, said=message)
     yield from _shortage_cautions(before, planned)
     yield from _missing_need_cautions(planned, found)
     yield from _stale_disk_cautions(planned, found)
@@ -305,15 +310,15 @@ def _was_stopped(before: ClusterSnapshot, name: str) -> bool:
     return resource is not None and not resource.is_wanted
 
 
-def _shortage_cautions(before: ClusterSnapshot, planned: ClusterSnapshot) -> Iterator[Caution]:
+def _shortage_cautions(before: ClusterSnapshot, planned: ClusterSnapshot) -> Iterator[Problem]:
     """Yield the nodes that would have more on them than they have, and had not before."""
     needs = {shortage.node: shortage.need_mib for shortage in placement.find_shortages(before)}
     for shortage in placement.find_shortages(planned):
         if shortage.need_mib > needs.get(shortage.node, 0):
-            yield Caution(code="no-memory", severity=ERROR, subject=shortage.node, said=shortage.said)
+            yield Problem(code="no-memory", level=BAD, subject=shortage.node, said=shortage.said)
 
 
-def _missing_need_cautions(planned: ClusterSnapshot, outcomes: tuple[Fate, ...]) -> Iterator[Caution]:
+def _missing_need_cautions(planned: ClusterSnapshot, outcomes: tuple[Fate, ...]) -> Iterator[Problem]:
     """Yield the guests that would start or move to where something lacks that they need by name."""
     if not node_attributes.announced_kinds(planned) and not any(any(g.missing.values()) for g in planned.guests):
         return
@@ -324,20 +329,20 @@ def _missing_need_cautions(planned: ClusterSnapshot, outcomes: tuple[Fate, ...])
         for node in fate.after:
             for reason in placement.reasons_against(there, fate.name, node):
                 if reason.code in (*node_attributes.ATTRIBUTES, placement.FILES):
-                    yield Caution(code="lacking", severity=ERROR, subject=fate.name, said=reason.said)
+                    yield Problem(code="lacking", level=BAD, subject=fate.name, said=reason.said)
 
 
-def admission_cautions(before: ClusterSnapshot, planned: ClusterSnapshot) -> Iterator[Caution]:
+def admission_cautions(before: ClusterSnapshot, planned: ClusterSnapshot) -> Iterator[Problem]:
     """Yield why an act that is left to people, a guest more or a move, should not be done: it takes the reserve."""
     answer = admission.judge_admission(
         placement.cluster_from_snapshot(before), placement.cluster_from_snapshot(planned)
     )
     if not answer.is_admitted:
         for reason in answer.reasons:
-            yield Caution(code="n-plus-one", severity=ERROR, subject=reason.subject, said=reason.said)
+            yield Problem(code="n-plus-one", level=BAD, subject=reason.subject, said=reason.said)
 
 
-def _stale_disk_cautions(planned: ClusterSnapshot, outcomes: tuple[Fate, ...]) -> Iterator[Caution]:
+def _stale_disk_cautions(planned: ClusterSnapshot, outcomes: tuple[Fate, ...]) -> Iterator[Problem]:
     by_name = {resource.name: resource for resource in planned.resources}
     for fate in outcomes:
         resource = by_name.get(fate.name)
@@ -350,13 +355,13 @@ def _stale_disk_cautions(planned: ClusterSnapshot, outcomes: tuple[Fate, ...]) -
                 if node not in planned.up_to_date_nodes(disk):
                     score_text = "has no score" if score is None else f"has the score {score}"
                     message = f"its disk {disk} on {node} {score_text}: it is not known to be up to date there"
-                    yield Caution(code="disk-stale", severity=ERROR, subject=fate.name, said=message)
+                    yield Problem(code="disk-stale", level=BAD, subject=fate.name, said=message)
 
 
-def _margin_cautions(outlook: FailoverOutlook) -> Iterator[Caution]:
+def _margin_cautions(outlook: FailoverOutlook) -> Iterator[Problem]:
     for verdict in outlook.judgement.parts:
         if verdict.part.members == outlook.acting and outlook.lost and len(outlook.acting) > 1 and not verdict.spare:
             message = (
                 f"afterwards {' '.join(outlook.acting)} can lose no further node: one more failure stops everything"
             )
-            yield Caution(code="no-margin", severity=NOTE, subject="quorum", said=message)
+            yield Problem(code="no-margin", level=WELL, subject="quorum", said=message)

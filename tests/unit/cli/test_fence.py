@@ -9,7 +9,7 @@ import pytest
 from kvmha.cli.main import main
 from kvmha.features.drill import preparation
 from kvmha.features.drill.runner import DrillRunner
-from kvmha.policy.drills.drill_gates import Gate
+from kvmha.problem import BAD, Problem
 from kvmha.store.attributes import FENCE_TRIALS
 from kvmha.tools.fencing import fence_agent
 from kvmha.tools.pacemaker import crm_mon
@@ -133,7 +133,7 @@ def drill(two, monkeypatch):
 
     def prepare(request, _host):
         assert (request.drill, request.node) == ("power-cut", "n2")
-        return asked(is_open=True).replace(gates=(Gate(name="room", is_open=False, said="no room for web1"),))
+        return asked(is_open=True).replace(gates=(Problem(code="room", level=BAD, said="no room for web1"),))
 
     def run(_runner):
         two.clock += 60

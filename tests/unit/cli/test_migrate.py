@@ -11,7 +11,8 @@ from kvmha.cli.maintenance import migrate
 from kvmha.features.migration import manual_move
 from kvmha.features.migration import migrate as planning
 from kvmha.policy import migration_preflight
-from kvmha.policy.migration.migration_devices import DEPENDS, MigrationReason
+from kvmha.policy.migration.migration_devices import DEPENDS
+from kvmha.problem import Problem
 from kvmha.store import decision_journal
 from kvmha.tools.pacemaker import cib
 from tests.fakes import FakeHost
@@ -64,7 +65,7 @@ def test_who_overrides_that_moves_and_is_in_the_log(asked, option):
 
 def test_a_guest_that_would_come_back_at_once_is_not_moved(asked, capsys):
     message = "once web1 is on n2, the cluster moves it on to n1"
-    reason = MigrationReason(code=migration_preflight.RETURNS, effect=DEPENDS, said=message)
+    reason = Problem(code=migration_preflight.RETURNS, level=DEPENDS, said=message)
     assert asked(reasons=(reason,))[0] == 2
     assert capsys.readouterr().err.startswith(f"kvmha: {message}; ")
 

@@ -8,12 +8,12 @@ from kvmha.cli.main import main
 from kvmha.cli.maintenance.update_lines import plan_lines
 from kvmha.features.update import cluster_record, handover
 from kvmha.features.update import plan as update_plan
-from kvmha.policy.drills.drill_gates import Gate
 from kvmha.policy.maintenance import update_run
 from kvmha.policy.maintenance.package_updates import PackageUpdate
 from kvmha.policy.maintenance.update_plan import NodeUpdatePlan
 from kvmha.policy.maintenance.update_run import NodeUpdate, UpdateRun
 from kvmha.policy.migration.drain_plan import DrainMove
+from kvmha.problem import BAD, Problem
 from kvmha.tools.pacemaker import crm_mon
 from tests.fakes import FakeHost
 
@@ -24,7 +24,7 @@ MOVE = DrainMove(guest="web2", target="n3", seconds=4.2, is_cold=False)
 N2 = NodeUpdatePlan(node="n2", updates=(BASH, KERNEL), needs_reboot=True, boot_s=60, moves=(MOVE,), drain_s=4.2)
 N3 = NodeUpdatePlan(node="n3")
 AWAY = NodeUpdatePlan(node="n1", problems=("packages cannot be listed: Failed to fetch http://deb",))
-CLOSED = Gate(name="rest", is_open=False, said="web1 failed on n1", remedy="fix it")
+CLOSED = Problem(code="rest", level=BAD, said="web1 failed on n1", remedy="fix it")
 
 
 def test_packages_moves_and_times_are_told_and_equal_lists_once():

@@ -6,14 +6,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from kvmha.policy.migration.drain_plan import DrainGuest, DrainTarget, plan_drain
-from kvmha.policy.migration.migration_devices import COLD, DEPENDS, FORBIDS, LIVE, REFUSED, RULES_OUT, MigrationReason
+from kvmha.policy.migration.migration_devices import COLD, DEPENDS, FORBIDS, LIVE, REFUSED, RULES_OUT
 from kvmha.policy.migration_preflight import BACKUP, Preflight
+from kvmha.problem import Problem
 from tests import policy_invariants
 
 
 def candidate(target, verdict=LIVE, seconds=10.0):
     effect = {REFUSED: RULES_OUT, COLD: FORBIDS, LIVE: "allows"}[verdict]
-    reasons = () if verdict == LIVE else (MigrationReason(code="x", effect=effect, said=f"{target} cannot"),)
+    reasons = () if verdict == LIVE else (Problem(code="x", level=effect, said=f"{target} cannot"),)
     found = Preflight(guest="g", source="n1", target=target, verdict=verdict, reasons=reasons)
     return DrainTarget(preflight=found, seconds=seconds)
 
@@ -59,7 +60,7 @@ def test_a_second_guest_is_moved_for_one_only_where_no_node_is_free_of_that_and_
     """A few MiB more are no reason for it."""
     touched = candidate("n2")
     said = "the cluster would also migrate wiki"
-    reason = MigrationReason(code="others-touched", effect="depends on the target", said=said)
+    reason = Problem(code="others-touched", level=DEPENDS, said=said)
     touched = touched.replace(preflight=touched.preflight.replace(reasons=(reason,)))
     free = {"n2": 19737.0, "n3": 19678.0}
     (item,) = made(mover("mail", 256.0, touched, candidate("n3")), free=free).items
@@ -81,7 +82,7 @@ def test_downtime_is_for_those_who_ask_for_it():
 
 
 def test_a_move_that_ends_a_backup_is_named():
-    backup = MigrationReason(code=BACKUP, effect=DEPENDS, said="a move ends its backup")
+    backup = Problem(code=BACKUP, level=DEPENDS, said="a move ends its backup")
     found = candidate("n2")
     found = found.replace(preflight=found.preflight.replace(reasons=(backup,)))
     assert [item.ends_backup for item in made(mover("a", 1.0, found), mover("b", 1.0)).items] == [True, False]

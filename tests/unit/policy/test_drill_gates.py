@@ -43,7 +43,7 @@ def judged(snapshot, *, target="n2", takes_node=True, may_harm=False, **around):
 
 
 def closed(snapshot, **changes) -> set[str]:
-    return {gate.name for gate in judged(snapshot, **changes) if not gate.is_open}
+    return {gate.code for gate in judged(snapshot, **changes) if not gate.is_well}
 
 
 def with_web1(**changes):
@@ -122,7 +122,7 @@ def test_a_replica_that_is_not_current_is_named_and_what_to_do():
 )
 def test_a_move_that_the_cluster_does_not_know_of_closes_it_too(operations, message):
     assert closed(WHOLE, operations=operations) == {MIGRATION}
-    assert [gate.said for gate in judged(WHOLE, operations=operations) if gate.name == MIGRATION] == [message]
+    assert [gate.said for gate in judged(WHOLE, operations=operations) if gate.code == MIGRATION] == [message]
 
 
 def test_a_drill_of_another_node_keeps_this_one_away():
@@ -131,7 +131,7 @@ def test_a_drill_of_another_node_keeps_this_one_away():
 
 
 def test_a_backup_matters_only_where_it_is_demanded():
-    assert BACKUP not in {gate.name for gate in judged(WHOLE)}
+    assert BACKUP not in {gate.code for gate in judged(WHOLE)}
     assert closed(WHOLE, backup=BackupState(is_fresh=False, said="it is old")) == {BACKUP}
     assert closed(WHOLE, backup=BackupState(is_fresh=True, said="it is new")) == set()
 
@@ -192,7 +192,7 @@ def test_nothing_that_is_amiss_is_hidden_by_something_else():
     ],
 )
 def test_the_remedy_names_whose_memory_is_missing(snapshot, named):
-    (gate,) = (gate for gate in judged(snapshot) if gate.name == ROOM)
+    (gate,) = (gate for gate in judged(snapshot) if gate.code == ROOM)
     assert gate.remedy.startswith(f"set memory for {named} in cluster.yaml")
 
 

@@ -20,4 +20,4 @@ def test_a_guest_that_fits_nowhere_gets_the_reason_of_each_host():
     there = cluster({"n1": 8, "n2": 8}, {"a": ("n1", 6), "b": ("n2", 7)})
     after, reasons = add_guest(there, NEW)
     assert after.guest("c").node == ""
-    assert [(reason.place, reason.numbers["short"]) for reason in reasons] == [("n1", 2), ("n2", 3)]
+    assert [(reason.node, reason.numbers["short"]) for reason in reasons] == [("n1", 2), ("n2", 3)]

@@ -16,6 +16,7 @@ from kvmha.policy.guests import start_checks
 from kvmha.policy.journal import decision_tags, decisions
 from kvmha.policy.placement import admission, hosts_and_guests
 from kvmha.policy.recovery import failover, whatif_answer
+from kvmha.problem import Problem
 from kvmha.store import decision_journal, decision_reader
 from kvmha.store.files import DECISIONS
 from tests.fakes import FakeHost
@@ -225,7 +226,9 @@ def test_a_journal_that_cannot_be_written_stops_nobody(mocker):
 
 def test_the_records_that_decisions_can_hold_are_those_with_a_tag():
     records = find_records(*(kind.decider() for kind in decisions.KINDS), placement.rank_hosts)
-    assert {f"{record.__module__}:{record.__name__}" for record in records} == set(decision_tags.TAGS)
+    assert {f"{record.__module__}:{record.__name__}" for record in records - {Problem}} == set(decision_tags.TAGS)
+    holders = (record for record in records if "Problem" in str(record.__annotations__))
+    assert {record._problem_keys for record in holders} == set(decision_tags.PROBLEM_TAGS)
     assert len(decision_tags.TAGS) == len(decision_tags.PLACES)
 
 

@@ -25,7 +25,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import NoReturn
 
-    from kvmha.policy.migration.migrated_guest import MigrationFinding
+    from kvmha.problem import Problem
     from kvmha.resources.virtual_domain import VirtualDomain
     from kvmha.resources.virtual_domain.migration.guest_observer import GuestCard
     from kvmha.tools.libvirt import Libvirt
@@ -194,7 +194,7 @@ def _check_migration(check: MigrationCheck, host: Host, report: Report) -> None:
 
 def _find_changes(
     check: MigrationCheck, host: Host, cards: tuple[GuestCard, ...], before: GuestView, left_at: float
-) -> tuple[MigrationFinding, ...]:
+) -> tuple[Problem, ...]:
     """Return what is not as before, LEAST_S to CHECK_S seconds after the guest has left."""
     from kvmha.resources.virtual_domain.migration import guest_observer
 
@@ -235,7 +235,7 @@ def _may_run_there(check: MigrationCheck, target: Libvirt) -> bool:
 
 
 def _report_findings(
-    check: MigrationCheck, host: Host, report: Report, before: GuestView, findings: tuple[MigrationFinding, ...]
+    check: MigrationCheck, host: Host, report: Report, before: GuestView, findings: tuple[Problem, ...]
 ) -> None:
     """Write the result to the journal, and send an alert if something does not answer any more."""
     problems = "; ".join(finding.said for finding in findings)

@@ -14,7 +14,7 @@ from kvmha.features.drill import catalogue, gated_run, preparation
 from kvmha.features.drill.cluster_watch import ClusterNames
 from kvmha.features.drill.context import DrillInputs
 from kvmha.features.drill.preparation import Prepared
-from kvmha.policy.drills.drill_gates import Gate
+from kvmha.problem import BAD, WELL, Problem
 from tests.fakes import FakeHost
 from tests.unit.cluster.downtime.test_drill_store import outcome
 
@@ -63,7 +63,9 @@ def asked(*, is_open):
         nodes=("n1", "n2"), cluster="demo", known=ClusterNames(guests={}, names={}, addresses={}), uuids={}, targets=(),
         expected=Prediction(), gates=(),
     )  # fmt: skip
-    gate = Gate(name="nodes", is_open=is_open, said="n3 cannot run anything now", remedy="bring it back first")
+    gate = Problem(
+        code="nodes", level=WELL if is_open else BAD, said="n3 cannot run anything now", remedy="bring it back first"
+    )
     return Prepared(
         drill=drill, order=DrillSpec(drill=drill.name, node="n2"), snapshot=None, inputs=inputs, gates=(gate,)
     )

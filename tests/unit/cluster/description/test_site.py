@@ -26,7 +26,7 @@ def mistakes(read):
     try:
         read()
     except cluster_yaml.DescriptionError as error:
-        return [f"{mistake.place}: {mistake.message.partition(' (')[0]}" for mistake in error.mistakes]
+        return [f"{mistake.subject}: {mistake.said.partition(' (')[0]}" for mistake in error.mistakes]
     return []
 
 

@@ -6,12 +6,13 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.cluster.downtime import drill_store, outage_history
-from kvmha.cluster.downtime.drill_records import PASSED, Breach, DrillSpec, Fate, Outcome, Prediction, Recovery
+from kvmha.cluster.downtime.drill_records import PASSED, DrillSpec, Fate, Outcome, Prediction, Recovery
 from kvmha.errors import UserError
 from kvmha.features.drill import orphaned, revert
 from kvmha.host import SIGTERM
 from kvmha.nodes.access import NodeAccess
 from kvmha.policy.recovery.failover_timeline import Moment
+from kvmha.problem import Problem
 from kvmha.store.files import DRILL_RECORDS
 from kvmha.tools.pacemaker import cib, crm_attribute, crm_mon
 from tests import replies
@@ -34,7 +35,7 @@ def outcome(name="20261123T100000-power-cut", **changes):
         "gates": (("quorum", True, "n1 keeps it"),),
         "moments": (Moment(at=0.0, phase="fault", subject="n2"), Moment(at=2.9, phase="lost", subject="n2")),
         "recoveries": (Recovery(name="web1", node="n1", started=8.0, answers=14.0, gap_s=14.1, limit_s=30.0),),
-        "breaches": (Breach(rule="failed", subject="vip", message="a <b> & c", at=5.0),),
+        "breaches": (Problem(code="failed", subject="vip", said="a <b> & c", at=5.0),),
         "offsets": {"n2": 0.01}, "looks": 100, "longest_pause_s": 0.4, "took_s": 60.0, "log": ("one",),
     }  # fmt: skip
     return Outcome(**{**values, **changes})

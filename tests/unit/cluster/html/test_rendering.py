@@ -13,7 +13,7 @@ import pytest
 
 from kvmha.actions.replication import storage_report
 from kvmha.actions.status import status_page
-from kvmha.cluster.downtime.drill_records import ERROR, Breach, Fate, Prediction, Recovery
+from kvmha.cluster.downtime.drill_records import ERROR, Fate, Prediction, Recovery
 from kvmha.cluster.html import rendering
 from kvmha.cluster.whatif import timeline_svg
 from kvmha.features.drill import report_page as drill_page
@@ -52,7 +52,7 @@ def make_outcome(text):
         message=text,
         moments=tuple(moment.replace(subject=text, node=text) for moment in made.moments),
         recoveries=make_recoveries(text)[:1],
-        breaches=(Breach(rule="failed", subject=text, message=text, at=5.0),),
+        breaches=(Problem(code="failed", subject=text, said=text, at=5.0),),
         expected=Prediction(messages=("so", text), fates=(Fate(name=text, how="starts", nodes=(text,)),)),
         gates=((text, False, text),),
         offsets={text: 0.01},

@@ -126,9 +126,9 @@ def test_a_guest_on_two_nodes_is_told_once_by_the_name_of_the_cluster():
     # n2's clock is 100 s ahead.
     lines = [(node, look(at + ahead)) for at in (1.0, 2.0, 3.0) for node, ahead in (("n1", 0.0), ("n2", 100.0))]
     _, broken = watched(*lines)
-    assert [each.rule for each in broken] == [cluster_watch.TWICE]
-    assert "vm-web1" in broken[0].message
-    assert "n1 and n2" in broken[0].message
+    assert [each.code for each in broken] == [cluster_watch.TWICE]
+    assert "vm-web1" in broken[0].said
+    assert "n1 and n2" in broken[0].said
 
 
 @pytest.mark.parametrize(("words", "expected"), [((), False), (("-incoming", "defer"), True)])
@@ -169,7 +169,7 @@ def test_a_network_card_that_two_guests_have_is_told():
             told["guests"] = {uuid: {"name": f"vm-{node}", "pid": 7, "executes": True, "macs": ["52:54:00:00:00:01"]}}
             lines.append((node, told))
     _, broken = watched(*lines)
-    assert ["MAC address 52:54:00:00:00:01" in each.message for each in broken] == [True]
+    assert ["MAC address 52:54:00:00:00:01" in each.said for each in broken] == [True]
     assert watched(*lines[:3])[1] == []
 
 
@@ -179,7 +179,7 @@ def test_an_address_of_the_cluster_on_two_nodes_is_told_and_others_are_not():
         lines += [("n1", look(at, pid=0, addresses=["192.0.2.100", "192.0.2.1"]))]
         lines += [("n2", look(at + 100, pid=0, addresses=["192.0.2.100", "192.0.2.1"]))]
     _, broken = watched(*lines)
-    assert ["192.0.2.100" in each.message for each in broken] == [True]
+    assert ["192.0.2.100" in each.said for each in broken] == [True]
 
 
 def test_a_slow_look_at_an_address_that_moves_is_no_proof():
@@ -213,8 +213,8 @@ def test_a_replicated_disk_with_two_primaries_is_told_but_while_a_guest_moves(he
     for at in (1.0, 2.0, 3.0):
         lines += [("n1", look(at, pid=0, primaries=here)), ("n2", look(at + 100, pid=0, primaries=there))]
     seen, broken = watched(*lines)
-    assert [each.rule for each in broken] == rules
-    assert all("the primary role of web1 (DRBD) was on n1 and n2" in each.message for each in broken)
+    assert [each.code for each in broken] == rules
+    assert all("the primary role of web1 (DRBD) was on n1 and n2" in each.said for each in broken)
     assert seen.promoted["web1", "n1"] == 1.0
 
 
@@ -342,10 +342,10 @@ def test_what_is_left_behind_is_a_breach():
     before = status()
     assert cluster_watch.find_final_breaches(before, status(), set(), at=0.0) == ()
     assert [
-        each.rule for each in cluster_watch.find_final_breaches(before, status(managed="false"), set(), at=0.0)
+        each.code for each in cluster_watch.find_final_breaches(before, status(managed="false"), set(), at=0.0)
     ] == ["unmanaged"]
-    assert [each.rule for each in cluster_watch.find_final_breaches(before, status(active="false"), set(), at=0.0)] == [
+    assert [each.code for each in cluster_watch.find_final_breaches(before, status(active="false"), set(), at=0.0)] == [
         "away"
     ]
     failed = {("web1", "n2", "monitor", 5)}
-    assert [each.rule for each in cluster_watch.find_final_breaches(before, status(), failed, at=0.0)] == ["failed"]
+    assert [each.code for each in cluster_watch.find_final_breaches(before, status(), failed, at=0.0)] == ["failed"]

@@ -120,8 +120,8 @@ def test_what_was_acknowledged_and_is_gone_is_named(served):
     found = written(service, 20)
     assert found.lost == (3, 11)
     (breach,) = evaluation.find_lost_records((found,), 0.0)
-    assert breach.rule == "acknowledged"
-    assert f"web1: 2 of {found.acknowledged} acknowledged records are lost" in breach.message
+    assert breach.code == "acknowledged"
+    assert f"web1: 2 of {found.acknowledged} acknowledged records are lost" in breach.said
 
 
 def test_a_service_that_is_away_has_acknowledged_nothing():
@@ -138,5 +138,5 @@ def test_what_cannot_be_asked_for_is_not_taken_for_kept():
     found = writer.verify(timeout_s=0.1)
     assert found.message.startswith("cannot read them back")
     (breach,) = evaluation.find_lost_records((found,), 0.0)
-    assert "web1: cannot check 5 acknowledged records: cannot read them back" in breach.message
+    assert "web1: cannot check 5 acknowledged records: cannot read them back" in breach.said
     assert evaluation.find_lost_records((WriteResult(name="web1", acknowledged=0),), 0.0) == ()

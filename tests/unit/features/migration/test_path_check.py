@@ -84,7 +84,7 @@ def test_a_parameter_that_sends_the_memory_to_nobody_is_found(answers, answer):
     answers.host.commands[network_path.lookup_argv("n2-ib")] = answer
     found = look(answers, migrateuri="tcp://%n-ib")
     reasons = judge_path(found, guest="web1", source="n1", target="n2", memory_mib=None, limit_s=None)
-    (reason,) = [each for each in reasons if each.effect == FORBIDS]
+    (reason,) = [each for each in reasons if each.level == FORBIDS]
     assert reason.said == "n1: no address known for n2-ib, where the memory of web1 would go"
 
 

@@ -185,13 +185,13 @@ def test_a_network_of_a_running_guest_has_its_own_name_and_not_that_of_its_bridg
 
 def test_what_nobody_knows_does_not_move_live():
     reason = judge_devices((GuestDevice(kind="teleporter", name="t"),))[0]
-    assert (reason.effect, reason.said) == (FORBIDS, "t is not known to move")
+    assert (reason.level, reason.said) == (FORBIDS, "t is not known to move")
 
 
 def test_the_gravest_comes_first():
     kinds = ("disk-shared", "nvram", "shmem", "tpm-passthrough")
     found = judge_devices(tuple(GuestDevice(kind=kind) for kind in kinds))
-    assert [reason.effect for reason in found] == [RULES_OUT, FORBIDS, DEPENDS, ALLOWS]
+    assert [reason.level for reason in found] == [RULES_OUT, FORBIDS, DEPENDS, ALLOWS]
 
 
 def test_every_kind_that_is_read_is_judged():
