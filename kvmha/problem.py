@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from kvmha.record import Record
-from kvmha.remedy import Remedy, remedies_of
+from kvmha.remedy import Remedy, about, remedies_of, with_remedy
 
 Level = Literal["well", "reduced", "bad", "unknown"]
 WELL: Final = "well"
@@ -73,6 +73,12 @@ class Problem(Record):
     """The nodes, pools, devices or DRBD resources that it is about, as far as a diagnosis needs them."""
     is_explained: bool = False
     """All that it says is among the causes, or follows from them."""
+
+    def __str__(self) -> str:
+        return with_remedy(about(self.subject, self.said) if self.subject else self.said, self.remedy)
+
+    def __format__(self, _spec: str) -> str:
+        raise TypeError("an f-string would drop the remedy of a problem: add str(problem) with +")
 
     def __hash__(self) -> int:
         return hash((self.code, self.subject, self.said))

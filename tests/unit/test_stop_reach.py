@@ -141,7 +141,7 @@ BY_NAME = {
     "kvmha.ocf.agent.run_action": "the entry: Pacemaker's word for the action, if the agent's table has it",
     "kvmha.ocf.tracing._open_destination": "a field",
     "kvmha.record.Record._values": "a field",
-    "kvmha.record.plain": "a field",
+    "kvmha.record.Record._to_json": "a field",
     "kvmha.tools.libvirt.LocalLibvirt.disable_restart": "a constant of libvirt",
     "kvmha.tools.libvirt.LocalLibvirt.shutdown": "a constant of libvirt",
     "kvmha.tools.libvirt.traced_binding._Traced.__getattr__": "the trace passes a call on",

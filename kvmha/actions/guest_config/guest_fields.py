@@ -60,7 +60,7 @@ def parse_guest(description: ClusterDescription, base: Guest, assignments: Itera
     document.value.insert(0, (_scalar("name"), _scalar(base.name)))
     values = reader.group(document, fields, "")
     reader.report_hidden()
-    errors = [f"{mistake.subject}: {mistake.said}" for mistake in reader.mistakes]
+    errors = list(map(str, reader.mistakes))
     if not errors:
         for name, *inner in places:
             changed[name] = {**changed[name], inner[0]: values[name][inner[0]]} if name in kept else values[name]

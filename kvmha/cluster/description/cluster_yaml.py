@@ -49,8 +49,7 @@ class DescriptionError(UserError):
 
     def __init__(self, source: str, mistakes: list[Problem]) -> None:
         self.mistakes = tuple(sorted(mistakes, key=lambda mistake: mistake.numbers["line"]))
-        lines = ((f"{source}:{each.numbers['line']}", each.subject, each.said) for each in self.mistakes)
-        super().__init__(join("\n", (join(": ", filter(None, parts)) for parts in lines)))
+        super().__init__(join("\n", (f"{source}:{each.numbers['line']}: " + str(each) for each in self.mistakes)))
 
 
 def text_error(source: str, message: str, line: int = 1) -> DescriptionError:

@@ -112,7 +112,7 @@ def _try_values(
             if place := RESOURCE_PLACE.match(mistake.subject):
                 name = values[place[1]][int(place[2])]["name"]
                 obstacles[drbd_device_id(name) if place[1] == "drbd" else name] = mistake.said
-        errors = tuple(f"{mistake.subject}: {mistake.said}" for mistake in error.mistakes)
+        errors = tuple(map(str, error.mistakes))
         return FirstDescription(text=text, errors=errors), obstacles
     plan = apply_description.plan_wanted(host, wanted, ())
     not_described = tuple(_list_not_described(plan, live, left_out))

@@ -217,7 +217,7 @@ def predict(host: Host, source: Source, drill: Drill, spec: DrillSpec, folder: s
             )
         )
     times = {moment.what: round(moment.ends.usual_s, 2) for moment in phase.moments if moment.ends is not None}
-    cautions = tuple(f"{caution.subject}: {caution.said}" for caution in phase.cautions)
+    cautions = tuple(map(str, phase.cautions))
     return Prediction(messages=(OUTCOME_TEXTS[drill.leads_to], *cautions), fates=tuple(fates), times=times)
 
 

@@ -88,8 +88,8 @@ def _memory_remedies(survey: PlacementIndex, plan: LossPlan) -> Iterator[Remedy]
     for stranded in plan.stranded:
         for reason in stranded.reasons:
             if reason.code == MEMORY and MEMORY in survey.bins.left[reason.node]:
-                mib = int(reason.numbers["short"])
-                short[reason.node] = min(mib, short.get(reason.node, mib))
+                missing = int(reason.numbers["short"])
+                short[reason.node] = min(missing, short.get(reason.node, missing))
     best: Remedy | None = None
     usages = (survey.bins.usages[stranded.guest] or {} for stranded in plan.stranded)
     most = sum(usage.get(MEMORY, 0) for usage in usages)

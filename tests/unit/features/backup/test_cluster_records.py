@@ -247,7 +247,7 @@ def test_the_maintenance_is_done_by_one_node_and_each_week_reads_another_part(ta
 def test_a_copy_that_fails_keeps_nothing_else_from_being_done(tasks):
     host = with_offsite("n1")
     tasks.failing = ("copy",)
-    assert [problem.message for problem in maintenance.maintain_repositories(host)] == ["restic no route to host"]
+    assert [problem.said for problem in maintenance.maintain_repositories(host)] == ["restic no route to host"]
     assert tasks.done == ["verify 0: 1/5", "prune 0"]
     assert cluster_records.read_known(host).upkeep.failure == "/far: restic no route to host"
     tasks.failing = ()
