@@ -23,6 +23,14 @@ Part = Literal[
 ]
 """What can be broken. An earlier one may explain a later one."""
 
+Blocked = Literal["failover", "protection", "work"]
+FAILOVER: Final = "failover"
+"""A guest would not come back."""
+PROTECTION: Final = "protection"
+"""A guest may stay down, has to be restarted for a maintenance, is open to strangers, or loses writes."""
+WORK: Final = "work"
+"""A command that changes a guest or its disks may fail, so it is advised only for afterwards."""
+
 Severity = Literal["error", "warning", "note"]
 SEVERITIES: dict[Level, Severity] = {BAD: "error", REDUCED: "warning", WELL: "note"}
 """The levels in the words of the checks and of whatif, the gravest first."""
@@ -37,8 +45,11 @@ EFFECTS: dict[Level, str] = {
 
 LEVELS = {word: level for level, word in (*SEVERITIES.items(), *EFFECTS.items())}
 
-POINT_KEYS = ("name", "level", "said", "remedy", "guests", "summary", "part", "subjects", "is_explained", "remedies")
-POOL_KEYS = ("level", "said", "remedy", "remedies")
+_COMMON = ("blocks", "remedies")
+POINT_KEYS = ("name", "level", "said", "remedy", "guests", "summary", "part", "subjects", "is_explained", *_COMMON)
+_OF_CHECKS = ("chain", "yaml", "commands", "by_hand", "is_assumed")
+FINDING_KEYS = ("rule", "severity", "area", "subjects", "said", *_OF_CHECKS, *_COMMON)
+POOL_KEYS = ("level", "said", "remedy", *_COMMON)
 GATE_KEYS = ("name", "is_open", "said", "remedy")
 BREACH_KEYS = ("rule", "subject", "said", "at")
 CAUTION_KEYS = ("code", "severity", "subject", "said")
@@ -57,6 +68,7 @@ class Problem(Record):
     said: str
     remedy: str = ""
     """What to do, or which command tells more; empty if all is well, or if the sentence says it itself."""
+    blocks: tuple[Blocked, ...] = ()
     subject: str = ""
     """What it is about: a guest, a device, a setting, a place in a file."""
     node: str = ""
@@ -70,9 +82,22 @@ class Problem(Record):
     part: Part | Literal[""] = ""
     """What is broken, if the reporter knows that."""
     subjects: tuple[str, ...] = ()
-    """The nodes, pools, devices or DRBD resources that it is about, as far as a diagnosis needs them."""
+    """All that it is about, where one problem stands for several, or a diagnosis needs them: nodes, pools, devices."""
     is_explained: bool = False
     """All that it says is among the causes, or follows from them."""
+
+    # Only the checks fill in these.
+    area: str = ""
+    chain: str = ""
+    """The numbers behind it."""
+    yaml: str = ""
+    """The remedy in cluster.yaml."""
+    commands: tuple[str, ...] = ()
+    """The remedy as commands, each complete, and safe on any node of the cluster that was checked."""
+    by_hand: tuple[str, ...] = ()
+    """What a person has to do: with a value that only they know, on one node, or with the cluster stopped."""
+    is_assumed: bool = False
+    """It rests on a number that nobody has given or measured, or on the worst case."""
 
     def __str__(self) -> str:
         return with_remedy(about(self.subject, self.said) if self.subject else self.said, self.remedy)
@@ -100,8 +125,8 @@ class Problem(Record):
 
     @property
     def remedies(self) -> tuple[Remedy, ...]:
-        """The commands that ``remedy`` advises, and then those of ``said``."""
-        return remedies_of(self.remedy, self.said)
+        """The commands that it advises, beginning with the one to type first."""
+        return remedies_of(self.remedy, *self.commands, *self.by_hand, self.yaml, self.said)
 
     @property
     def is_well(self) -> bool:

@@ -67,7 +67,7 @@ def test_the_check_names_a_tie_if_the_scheduler_disturbs_the_guest(name):
     (node,) = root.xpath("status/node_state[.//lrm_resource[@id='vip']/*[@operation='start']]/@uname")
     simulated_events.set_transient_attribute(root, node, "fail-count-vip#monitor_10000", "3")
     planned = crm_simulate.simulate(HOST, etree.tostring(root, encoding="unicode"))
-    rules = {finding.rule for finding in check.check(facts_from_files(cib=cib)).findings}
+    rules = {finding.code for finding in check.check(facts_from_files(cib=cib)).findings}
     assert any(change.subject == "vm1" for change in planned.changes) == is_harmful
     assert ("address-restarts-guest" in rules) == is_harmful
 

@@ -71,12 +71,12 @@ CASES = {**{rule: (case[0], case[1]) for rule, case in BREAKS.items()}, **MORE}
 def offered(name: str) -> tuple[str, ...]:
     example, change = CASES[name]
     rule = name.partition(",")[0]
-    return next(each.commands for each in check.check(examples.facts(example, change)).findings if each.rule == rule)
+    return next(each.commands for each in check.check(examples.facts(example, change)).findings if each.code == rule)
 
 
 def found(example: str, conf: str, text: str, change: Change) -> set[str]:
     """Return the rules that find something in files, all else being as the change has it."""
-    return {each.rule for each in check.check(examples.read_again(example, change, conf, text)).findings}
+    return {each.code for each in check.check(examples.read_again(example, change, conf, text)).findings}
 
 
 @functools.cache
@@ -199,8 +199,8 @@ def test_no_remedy_stops_anything_in_a_healthy_layout(name, warm_pcs, tmp_path):
     mended = run_remedies(warm_pcs, settled(name), findings, tmp_path)
     left = check.check(read_facts(mended, report_nodes(name))).findings
     # One remedy may lead to the next: a second guest that migrates calls for migration-limit.
-    assert {each.rule for each in left}.isdisjoint(each.rule for each in findings if each.commands)
-    assert [each.rule for each in left if each.severity == check.ERROR] == []
+    assert {each.code for each in left}.isdisjoint(each.code for each in findings if each.commands)
+    assert [each.code for each in left if each.severity == check.ERROR] == []
 
 
 def test_an_order_of_the_starts_alone_lacks_that_of_the_stops(warm_pcs, tmp_path):

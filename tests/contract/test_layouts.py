@@ -104,7 +104,7 @@ def read_facts(cib, nodes):
 
 
 def find_alarms(cib, nodes):
-    return [each for each in check.check(read_facts(cib, nodes)).findings if each.rule not in TRUE_OF_ALL]
+    return [each for each in check.check(read_facts(cib, nodes)).findings if each.code not in TRUE_OF_ALL]
 
 
 def list_protected(cib, nodes):
@@ -121,7 +121,7 @@ def test_a_healthy_layout_raises_no_alarm(name, is_adopted, tmp_path, capsys):
     cib = settled(name, is_adopted)
     expected = TRUE_OF_ONE.get(name, [])
     for nodes in ((), report_nodes(name)):
-        assert [each.rule for each in find_alarms(cib, nodes)] == expected
+        assert [each.code for each in find_alarms(cib, nodes)] == expected
     assert list_protected(cib, report_nodes(name)) == GUESTS
     (tmp_path / "cib.xml").write_text(cib)
     main(["status", "--json", "--cib", str(tmp_path / "cib.xml")])
@@ -205,8 +205,8 @@ def judge(layout, cib, folder):
 
 
 def list_found(findings):
-    ties = (each for each in findings if each.rule in TIE_RULES)
-    return {(guest, each.message.split()[-1]) for each in ties for guest in each.subjects}
+    ties = (each for each in findings if each.code in TIE_RULES)
+    return {(guest, each.said.split()[-1]) for each in ties for guest in each.subjects}
 
 
 @pytest.mark.parametrize(("name", "constraint", "how"), list(list_mistakes()))
@@ -266,7 +266,7 @@ def test_only_a_tie_that_a_failover_needs_costs_the_protection(name, constraint,
 def test_a_guest_that_would_come_back_is_protected(old, new, rule, protected):
     guest = layouts.guest("vm1", "/etc", operations=layouts.GUEST_OPERATIONS.replace(old, new))
     cib = layouts.settle(make_cib(layouts.Layout(resources=(guest, layouts.guest("vm2", "/etc")))))
-    assert [each.rule for each in find_alarms(cib, ())] == [rule]
+    assert [each.code for each in find_alarms(cib, ())] == [rule]
     assert list_protected(cib, ()) == protected
 
 
@@ -293,5 +293,5 @@ def test_a_definition_beside_the_mount_is_still_missed():
     cib = layouts.settle(
         make_cib(layouts.Layout(resources=(group,), constraints=(element("rsc_location", "rsc=g node=n1 score=1"),)))
     )
-    assert [each.rule for each in find_alarms(cib, nodes)] == ["definition"]
+    assert [each.code for each in find_alarms(cib, nodes)] == ["definition"]
     assert list_protected(cib, nodes) == ()

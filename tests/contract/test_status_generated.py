@@ -111,7 +111,7 @@ class Cluster:
     def check_errors(self):
         """Return the rules of kvmha cluster check that have an error."""
         facts = facts_from_files(conf=(RECORDED / "corosync.conf").read_text(), cib=cib.format_tree(self.root))
-        return {finding.rule for finding in check.check(facts).errors}
+        return {finding.code for finding in check.check(facts).errors}
 
     def forget(self, draw):
         """Set one thing."""

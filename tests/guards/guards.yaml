@@ -1290,15 +1290,15 @@ status-unmanaged:
 status-check-errors:
   harm: status calls a cluster well in which the check finds an error
   file: actions/status/check_table.py
-  text: 'rule.severity == ERROR or rule.id in WARNINGS'
-  instead: 'rule.id in WARNINGS'
+  text: 'rule.severity == ERROR or rule.blocks'
+  instead: 'rule.blocks'
   tests:
     - sim/test_status.py::test_an_error_of_the_check_is_in_status_rto_and_the_metrics
 
 status-check-time:
   harm: a recovery time is predicted that an error of the check makes void
   file: actions/status/check_table.py
-  text: 'if each.rule in STAYS_DOWN'
+  text: 'if FAILOVER in each.blocks'
   instead: 'if False'
   tests:
     - sim/test_status.py::test_an_error_of_the_check_is_in_status_rto_and_the_metrics

@@ -23,7 +23,7 @@ from kvmha.policy.disks import pool_growth, pool_state, repair_plan
 from kvmha.policy.disks.pool_growth import Point
 from kvmha.policy.disks.pool_state import PoolFill, PoolSample, name_first
 from kvmha.policy.disks.pools import READY, PoolUse
-from kvmha.problem import BAD, REDUCED, UNKNOWN, Problem
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WORK, Problem
 from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.store.files import POOL_SAMPLES
 from kvmha.tools.ceph import health
@@ -76,7 +76,7 @@ def _take_samples(pools: ClusterPools) -> tuple[PoolSample, ...]:
         if error is not None:
             remedy = REMEDIES[last.kind].format(node=node, place=last.place)
             message = with_subject(node, error) if node else about(last.place, error)
-            problems.append(Problem(level=UNKNOWN, said=message, remedy=remedy))
+            problems.append(Problem(level=UNKNOWN, said=message, remedy=remedy, blocks=(WORK,)))
             fills = fills or [fill for fill in last.fills if fill.use.node == node]
         sample = samples.get(last.name, last.replace(at=now, fills=(), problems=()))
         samples[last.name] = sample.replace(fills=(*sample.fills, *fills), problems=(*sample.problems, *problems))

@@ -8,7 +8,7 @@ from kvmha.cluster.state import unwritable_files
 from kvmha.host import Host
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection import ProtectionStatus
-from kvmha.problem import REDUCED, WELL, Problem
+from kvmha.problem import REDUCED, WELL, WORK, Problem
 from kvmha.remedy import advise, join, with_condition
 from kvmha.tools.linux import unwritable_folders
 
@@ -52,5 +52,5 @@ def gather_points(
             remedy = join(", then ", _RESTART[1:]).format(node=node)
         elif any(other != fault for _node, other, _path in faults) or _may_refuse_drain(status):
             remedy = with_condition("when all else is well:", remedy)
-    point = Problem(code="files", level=REDUCED, said=problems, remedy=remedy, part="file system")
+    point = Problem(code="files", level=REDUCED, said=problems, remedy=remedy, blocks=(WORK,), part="file system")
     return (point.replace(subjects=tuple(dict.fromkeys(node for node, _fault, _path in faults))),)

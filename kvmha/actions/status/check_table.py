@@ -1,7 +1,8 @@
 """What the rules of ``kvmha cluster check`` mean for the status.
 
 Invariant: every error of the check keeps the status from being well, so a new rule needs no line here. A guest is
-"not protected", and loses its predicted time, only by a finding with which it would not come back.
+"not protected", and loses its predicted time, only by a finding that blocks its failover. Rules do not declare
+that for what the prediction counts itself, node by node: missing fence devices, files and capacity.
 An error that rests on an assumption is reduced, and leaves the time.
 """
 
@@ -10,86 +11,18 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 
 from kvmha.cluster import check
-from kvmha.cluster.check.rule import ERROR, Finding, run_rules
+from kvmha.cluster.check.rule import ERROR, run_rules
 from kvmha.cluster.facts import Facts
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.protection import NOT_PROTECTED, GuestProtection, ProtectionStatus
 from kvmha.policy.values.formats import format_duration, format_first
-from kvmha.problem import BAD, REDUCED, WELL, Level, Problem
+from kvmha.problem import BAD, FAILOVER, REDUCED, WELL, Level, Problem
 from kvmha.record import Record
 from kvmha.remedy import Advice, advise, join, remedies_of
 
 POINT = "check"
 
 CHECK = "kvmha cluster check --live"
-
-WARNINGS = frozenset(
-    (
-        "start-timeout",
-        "monitor-timeout",
-        "monitor-slow",
-        "on-fail-idle",
-        "cold-start",
-        "cpu-lacking",
-        "cpu-of-host",
-        "endless-locks",
-        "tie-missing",
-        "open-screen",
-        "unsafe-cache",
-    )
-)
-"""The warnings and notes that count too, as reduced: with each of them a guest may stay down, has to
-be restarted for a maintenance, is open to strangers, or loses writes."""
-
-STAYS_DOWN = frozenset(
-    (
-        # The other nodes lose their quorum.
-        "quorum-provider",
-        "two-node-missing",
-        "device-sync-timeout",
-        "device-inside",
-        "device-votes",
-        "sbd-diskless-pair",
-        "sbd-device-sync",
-        # The fencing fails, or hits another node.
-        "fencing-level-stranger",
-        "fencing-timeout",
-        "fencing-outlet",
-        "fencing-same-device",
-        "fencing-on-node",
-        "fencing-option-unit",
-        "sbd-stonith-timeout",
-        "sbd-watchdog-turn",
-        "sbd-watchdog-reserve",
-        "sbd-watchdog-unset",
-        "sbd-no-watchdog",
-        "sbd-node-name",
-        # Nothing starts the guest.
-        "monitor-missing",
-        "on-fail-idle",
-        "ticket-unknown",
-        # The start fails.
-        "same-guest",
-        "same-uuid",
-        "same-disk",
-        "endless-locks",
-        "local-disk",
-        "secret-differs",
-        "cpu-lacking",
-        "cpu-missing",
-        "start-timeout",
-        "lock-timeout",
-        "storage-untied",
-        "drbd-convert",
-        "drbd-handlers",
-        "drbd-no-clone",
-        "drbd-promoted-max",
-        "drbd-promote-time",
-        "drbd-untied",
-    )
-)
-"""The rules with which a guest would not come back, but for those that the prediction counts itself, node by node:
-missing fence devices, files and capacity."""
 
 SAID_BY = {
     "fencing-off": "fencing",
@@ -104,7 +37,7 @@ MOST_LINES = 5
 MOST_SUBJECTS = 3
 MOST_STEPS = 3
 
-RULES = {rule.id: rule for rule in check.RULES if rule.severity == ERROR or rule.id in WARNINGS}
+RULES = {rule.id: rule for rule in check.RULES if rule.severity == ERROR or rule.blocks}
 
 
 class Reports(Record):
@@ -124,7 +57,7 @@ def with_findings(
     bad = {point.code for point in status.points if point.level == BAD}
     ages = _find_ages(findings, reports) if findings and reports is not None else [""] * len(findings)
     points = [
-        _make_point(each, age, snapshot) for each, age in zip(findings, ages) if SAID_BY.get(each.rule) not in bad
+        _make_point(each, age, snapshot) for each, age in zip(findings, ages) if SAID_BY.get(each.code) not in bad
     ]
     if len(points) > MOST_LINES:
         more = f"{len(points) - MOST_LINES + 1} more"
@@ -132,17 +65,17 @@ def with_findings(
     if not findings:
         points = [_make_well_point(facts, reports)]
     reasons: dict[str, str] = {}
-    for finding in (each for each in findings if each.rule in STAYS_DOWN and not each.is_assumed):
+    for finding in (each for each in findings if FAILOVER in each.blocks and not each.is_assumed):
         for name in _find_concerned(finding, snapshot):
-            reasons.setdefault(name, f"{NOT_PROTECTED}: the rule {finding.rule} of kvmha cluster check fails")
+            reasons.setdefault(name, f"{NOT_PROTECTED}: the rule {finding.code} of kvmha cluster check fails")
     return status.replace(
         points=(*status.points, *points),
         guests=tuple(_without_time(guest, reasons.get(guest.name, "")) for guest in status.guests),
-        failed_rules=tuple(dict.fromkeys(finding.rule for finding in findings)),
+        failed_rules=tuple(dict.fromkeys(finding.code for finding in findings)),
     )
 
 
-def _is_bad(finding: Finding) -> bool:
+def _is_bad(finding: Problem) -> bool:
     return finding.severity == ERROR and not finding.is_assumed
 
 
@@ -156,7 +89,7 @@ def _make_well_point(facts: Facts, reports: Reports | None) -> Problem:
     return point.replace(said=f"no error so far; no report from {nodes} yet") if nodes else point
 
 
-def _find_ages(findings: Sequence[Finding], reports: Reports) -> list[str]:
+def _find_ages(findings: Sequence[Problem], reports: Reports) -> list[str]:
     """Return for each finding the oldest report that it rests on; nothing if it is found without reports too."""
     certain = _find_again(findings, reports.read_without(reports.ages_s.keys()))
     reported = [finding for finding in findings if finding not in certain]
@@ -177,14 +110,14 @@ def _find_ages(findings: Sequence[Finding], reports: Reports) -> list[str]:
     return ages
 
 
-def _find_again(findings: Sequence[Finding], facts: Facts) -> list[Finding]:
+def _find_again(findings: Sequence[Problem], facts: Facts) -> list[Problem]:
     """Return those of the findings that their rules also find in other facts."""
-    rules = tuple(RULES[rule] for rule in dict.fromkeys(finding.rule for finding in findings))
-    found = {(each.rule, each.subjects, each.message) for each in run_rules(facts, rules)[0]}
-    return [each for each in findings if (each.rule, each.subjects, each.message) in found]
+    rules = tuple(RULES[rule] for rule in dict.fromkeys(finding.code for finding in findings))
+    found = {(each.code, each.subjects, each.said) for each in run_rules(facts, rules)[0]}
+    return [each for each in findings if (each.code, each.subjects, each.said) in found]
 
 
-def _make_point(finding: Finding, age: str, snapshot: ClusterSnapshot) -> Problem:
+def _make_point(finding: Problem, age: str, snapshot: ClusterSnapshot) -> Problem:
     subjects = format_first(finding.subjects, MOST_SUBJECTS)
     steps = [Advice(" ".join(step.split()), remedies_of(step)) for step in finding.commands or finding.by_hand]
     remedy = join("; ", steps) or "in cluster.yaml, " + finding.yaml
@@ -194,13 +127,13 @@ def _make_point(finding: Finding, age: str, snapshot: ClusterSnapshot) -> Proble
         remedy += "; nodes report each hour, and " + advise(CHECK, "asks them now")
     level: Level = BAD if _is_bad(finding) else REDUCED
     doubt = ", in the worst case" if finding.is_assumed else ""
-    message = f"{subjects}: {finding.message}{doubt}{age} [{finding.rule}]"
+    message = f"{subjects}: {finding.said}{doubt}{age} [{finding.code}]"
     guests = tuple(guest.name for guest in snapshot.guests if guest.name in finding.subjects)
-    point = Problem(code=POINT, level=level, said=message, remedy=remedy, guests=guests)
-    return point.replace(part="link", subjects=finding.subjects) if finding.rule == "network-cut" else point
+    point = Problem(code=POINT, level=level, said=message, remedy=remedy, blocks=finding.blocks, guests=guests)
+    return point.replace(part="link", subjects=finding.subjects) if finding.code == "network-cut" else point
 
 
-def _find_concerned(finding: Finding, snapshot: ClusterSnapshot) -> set[str]:
+def _find_concerned(finding: Problem, snapshot: ClusterSnapshot) -> set[str]:
     """Return the guests that a finding is about, or that depend on what it is about; all if that cannot be told."""
     concerned: set[str] = set()
     guests = snapshot.guests

@@ -50,7 +50,7 @@ from kvmha.policy.protection.guests import as_watched
 from kvmha.policy.protection.records import NodeLoss
 from kvmha.policy.recovery import node_losses, server_room_losses
 from kvmha.policy.values.formats import format_count
-from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, Level, Problem
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, WORK, Level, Problem
 from kvmha.record import Record
 from kvmha.remedy import Advice, advise, remedies_of, with_condition
 from kvmha.store.attributes import HELD_ROLE
@@ -390,7 +390,7 @@ def _local_drbd(host: Host, live: Cib) -> tuple[Sequence[Problem], Sequence[Redu
     from kvmha.resources.drbd import lasting_file, local_replica
 
     being_made = _list_disks_being_made(live)
-    point = Problem(code="drbd here", level=UNKNOWN, said="")
+    point = Problem(code="drbd here", level=UNKNOWN, said="", blocks=(WORK,))
     try:
         local = [each for each in local_replica.gather_redundancies(host) if each.resource not in being_made]
         resync = resync_status.gather_points(host) if any(each.copies < each.wanted for each in local) else ()
@@ -405,7 +405,8 @@ def _local_drbd(host: Host, live: Cib) -> tuple[Sequence[Problem], Sequence[Redu
         if each.level != "well"
     ]
     if local and not points:
-        points = [point.replace(level=WELL, said=f"{format_count(len(local), 'resource')}, all replicas up to date")]
+        message = f"{format_count(len(local), 'resource')}, all replicas up to date"
+        points = [Problem(code=point.code, level=WELL, said=message)]
     return (*resync, *points), local
 
 

@@ -12,13 +12,10 @@ from kvmha.policy.cluster.claims import Claim, describe
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.cluster.unfinished_work import ADD, GROW, MOVE, REMOVE, UnfinishedWork
 from kvmha.policy.protection import ProtectionStatus
-from kvmha.problem import BAD, WELL, Problem
+from kvmha.problem import BAD, WELL, WORK, Problem
 from kvmha.remedy import join, with_condition
 from kvmha.tools.pacemaker.cib import Document
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
-
-NEEDED = ("drbd here", "libvirt", "files")
-"""The points whose faults may fail the work on a guest once more."""
 
 ON_A_DISK = (ADD, GROW, MOVE, REMOVE)
 
@@ -35,7 +32,7 @@ def find_condition(snapshot: ClusterSnapshot, status: ProtectionStatus) -> str:
     """Return what unfinished work has to wait for. A node that is fenced or drained holds up none."""
     if stopped_resources.is_start_delayed(snapshot):
         return stopped_resources.AFTER_DELAY
-    faults = {point.code for point in status.points if point.level != WELL and point.code in NEEDED}
+    faults = {point.code for point in status.points if WORK in point.blocks}
     # Only a node that is online is asked for its libvirt.
     if "libvirt" in faults or (faults and all(node.is_usable for node in snapshot.members)):
         return "if the nodes' links, storage and libvirt work:"

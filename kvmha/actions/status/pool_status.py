@@ -45,6 +45,7 @@ def with_pools(
             level=state.level,
             said=pool_state.describe_pool(state, now=now),
             remedy=state.remedy,
+            blocks=tuple(dict.fromkeys(each for problem in state.problems for each in problem.blocks)),
             summary="" if state.problems else pool_state.describe_fill(state),
             part="pool" if (state.used_percent or 0.0) > FULL_PERCENT else "",
             subjects=(state.name,),

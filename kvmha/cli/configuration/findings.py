@@ -8,8 +8,9 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from kvmha.cluster import check
-from kvmha.cluster.check import Finding, Report, Rule
+from kvmha.cluster.check import Report, Rule
 from kvmha.policy.values.formats import format_count, format_first
+from kvmha.problem import Problem
 from kvmha.record import plain
 
 HAS_ERRORS = 1
@@ -45,9 +46,19 @@ def print_rules(rules: Iterable[Rule], *, as_json: bool) -> None:
 
 def _report_as_json(report: Report) -> dict[str, Any]:
     values: dict[str, Any] = plain(report)
+    unknown = _group_unknown(report).items()
+    values["unknown"] = [{"subject": subject, "said": reason, "rules": rules} for (subject, reason), rules in unknown]
     values["recovery"] = [{"node": node, **plain(recovery)} for node, recovery in report.recovery]
     values["errors"] = len(report.errors)
     return values
+
+
+def _group_unknown(report: Report) -> dict[tuple[str, str], list[str]]:
+    """Return the rules that could not check something, by its subject and the reason."""
+    rules: dict[tuple[str, str], list[str]] = {}
+    for each in report.unknown:
+        rules.setdefault((each.subject, each.said), []).append(each.code)
+    return rules
 
 
 def _report_lines(report: Report) -> Iterator[str]:
@@ -55,8 +66,8 @@ def _report_lines(report: Report) -> Iterator[str]:
         yield from _finding_lines(finding)
     if report.unknown:
         yield "not checked, for lack of facts:"
-        for item in report.unknown:
-            yield f"    {item.subject}: {item.message} ({format_first(item.rules, RULES_SHOWN)})"
+        for (subject, reason), rules in _group_unknown(report).items():
+            yield f"    {subject}: {reason} ({format_first(rules, RULES_SHOWN)})"
         yield ""
     yield from _recovery_lines(report)
     counts = [
@@ -69,8 +80,8 @@ def _report_lines(report: Report) -> Iterator[str]:
         yield f"{len(report.elsewhere)} more rules check the nodes themselves: kvmha cluster check --live"
 
 
-def _finding_lines(finding: Finding) -> Iterator[str]:
-    yield f"{finding.severity}: {', '.join(finding.subjects)}: {finding.message}  [{finding.rule}]"
+def _finding_lines(finding: Problem) -> Iterator[str]:
+    yield f"{finding.severity}: {', '.join(finding.subjects)}: {finding.said}  [{finding.code}]"
     if finding.chain:
         yield f"    because      {finding.chain}"
     if finding.yaml:

@@ -38,10 +38,10 @@ from kvmha.cluster.check import (
     tickets,
     time_values,
 )
-from kvmha.cluster.check.rule import ERROR, NOTE, SEVERITIES, WARNING, Finding, Report, Rule, Unchecked, run_rules
+from kvmha.cluster.check.rule import ERROR, NOTE, SEVERITIES, WARNING, Report, Rule, run_rules
 from kvmha.cluster.facts import Facts
 
-__all__ = ["ERROR", "NOTE", "RULES", "SEVERITIES", "WARNING", "Finding", "Unchecked", "Report", "Rule", "check"]
+__all__ = ["ERROR", "NOTE", "RULES", "SEVERITIES", "WARNING", "Report", "Rule", "check"]
 
 RULES: tuple[Rule, ...] = (
     *membership.RULES,

@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from kvmha.cluster.check.rule import NODES, WARNING, Problem, Rule, RuleResult, find_unknown_nodes, in_area, known_nodes
+from kvmha.cluster.check.rule import NODES, WARNING, Rule, find_unknown_nodes, in_area, known_nodes
 from kvmha.cluster.facts import Facts
 from kvmha.policy.hosts.node_facts import SecretFile
+from kvmha.problem import Problem
 from kvmha.remedy import advise_step
 
 
-def _check_password_files(facts: Facts) -> Iterator[RuleResult]:
+def _check_password_files(facts: Facts) -> Iterator[Problem]:
     reached = [node for node in facts.nodes if "secret_files" not in node.why_unknown]
     if reached and not any(node.secret_files for node in reached):
         # No backups are set up.
@@ -31,13 +32,13 @@ def _check_password_files(facts: Facts) -> Iterator[RuleResult]:
             if file.error:
                 yield Problem(
                     subject=node.node,
-                    message=f"{file.path}: {file.error}, so {lacking}",
+                    said=f"{file.path}: {file.error}, so {lacking}",
                     by_hand=(f"copy {file.path} from another node, with mode 600   # to {node.node}",),
                 )
             elif _is_readable_by_others(file):
                 yield Problem(
                     subject=node.node,
-                    message=f"{file.path}: readable by other users than root, who can then read every backup",
+                    said=f"{file.path}: readable by other users than root, who can then read every backup",
                     chain=f"mode {file.mode:03o}, owner {file.owner}; expected 600 and 0",
                     by_hand=(
                         advise_step(("chown", "root:", file.path), node=node.node),
@@ -47,12 +48,12 @@ def _check_password_files(facts: Facts) -> Iterator[RuleResult]:
             elif file.digest and max(others, default=0) >= digests[file.path, file.digest]:
                 yield Problem(
                     subject=node.node,
-                    message=f"{file.path}: not the same on all nodes, so {differing}",
+                    said=f"{file.path}: not the same on all nodes, so {differing}",
                     by_hand=(f"compare {file.path} on all nodes; keep the file that opens the repository",),
                 )
 
 
-def _check_programs(facts: Facts) -> Iterator[RuleResult]:
+def _check_programs(facts: Facts) -> Iterator[Problem]:
     if facts.nodes and not any(node.secret_files or node.backups_lack for node in facts.nodes):
         return
     yield from find_unknown_nodes(facts, "backups_lack")
@@ -60,7 +61,7 @@ def _check_programs(facts: Facts) -> Iterator[RuleResult]:
         if node.backups_lack:
             yield Problem(
                 subject=node.node,
-                message=f"lacks {', '.join(node.backups_lack)}, so the guests on this node are not backed up",
+                said=f"lacks {', '.join(node.backups_lack)}, so the guests on this node are not backed up",
                 by_hand=(f"install the missing programs   # on {node.node}",),
             )
 

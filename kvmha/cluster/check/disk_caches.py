@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, RuleResult, find_unknown_nodes, in_area
+from kvmha.cluster.check.rule import CIB, NODES, WARNING, Rule, find_unknown_nodes, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import PROTECTION, Problem
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.disk_elements import LOSES_WRITES
 
 
-def _check_unsafe_cache(facts: Facts) -> Iterator[RuleResult]:
+def _check_unsafe_cache(facts: Facts) -> Iterator[Problem]:
     yield from find_unknown_nodes(facts, "definitions")
     for guest in facts.guests:
         path = definition_path(guest.resource.params)
@@ -27,7 +28,7 @@ def _check_unsafe_cache(facts: Facts) -> Iterator[RuleResult]:
         if targets or any(each.runs_with_unsafe_cache for each in seen):
             yield Problem(
                 subject=guest.id,
-                message=LOSES_WRITES,
+                said=LOSES_WRITES,
                 chain=f"<driver> of {format_list(targets)}" if targets else "it runs with an older definition",
                 by_hand=(*changes, advise_step(f"kvmha guest restart {guest.id}", "flushes are ignored until then")),
             )
@@ -38,6 +39,7 @@ RULES = in_area(
     Rule(
         id="unsafe-cache",
         severity=WARNING,
+        blocks=(PROTECTION,),
         needs=(CIB, NODES),
         find=_check_unsafe_cache,
         reads=("unsafe_caches",),

@@ -11,21 +11,20 @@ from kvmha.cluster.check.rule import (
     NODES,
     NOTE,
     WARNING,
-    Problem,
     Rule,
-    RuleResult,
-    Unknown,
     find_unknown_nodes,
     for_each,
     in_area,
     known_nodes,
     list_nodes,
+    not_known,
 )
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.facts.ties import PROMOTE
 from kvmha.policy.drbd.peer_data import is_same_node
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import FAILOVER, Problem
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.drbd import drbd_conf
 from kvmha.tools.drbd.drbd_conf import DrbdResource
@@ -49,7 +48,7 @@ SCREEN_PORTS = range(5900, 6000)
 SAFE_AFTER_SPLIT = ("disconnect", "consensus", "discard-zero-changes", "call-pri-lost-after-sb")
 
 
-def _used_resources(facts: Facts) -> Iterator[DrbdResource | Unknown]:
+def _used_resources(facts: Facts) -> Iterator[DrbdResource | Problem]:
     """Yield each DRBD resource that the cluster uses: its configuration, or why that is not known."""
     wanted = sorted({resource.params.get("drbd_resource", "") for resource in facts.resources(DRBD_AGENTS)} - {""})
     for name in wanted:
@@ -57,9 +56,9 @@ def _used_resources(facts: Facts) -> Iterator[DrbdResource | Unknown]:
         if drbd_resource is not None:
             yield drbd_resource
         elif facts.drbd is None:
-            yield Unknown(subject=f"DRBD {name}", message="configuration is only on the nodes (drbdadm dump)")
+            yield not_known(f"DRBD {name}", "configuration is only on the nodes (drbdadm dump)")
         else:
-            yield Unknown(subject=f"DRBD {name}", message="not in the DRBD configuration of any node that was asked")
+            yield not_known(f"DRBD {name}", "not in the DRBD configuration of any node that was asked")
 
 
 def fencing_policy(resource: DrbdResource) -> str:
@@ -117,8 +116,8 @@ def _is_customary(facts: Facts, resource: DrbdResource, policy: str) -> bool:
 
 
 @for_each(_used_resources)
-def _check_drbd_split_writes(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
-    problem = Problem(subject=f"DRBD {resource.name}", message="a split can lose the last writes of one side")
+def _check_drbd_split_writes(facts: Facts, resource: DrbdResource) -> Iterator[Problem]:
+    problem = Problem(subject=f"DRBD {resource.name}", said="a split can lose the last writes of one side")
     if _is_customary(facts, resource, fencing_policy(resource)):
         yield problem.replace(chain="fencing resource-only", by_hand=_policy_steps(resource))
     if _is_customary(facts, resource, resource.option("net", "after-sb-1pri") or ""):
@@ -127,13 +126,13 @@ def _check_drbd_split_writes(facts: Facts, resource: DrbdResource) -> Iterator[R
 
 
 @for_each(_used_resources)
-def _check_drbd_fencing(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+def _check_drbd_fencing(facts: Facts, resource: DrbdResource) -> Iterator[Problem]:
     policy = fencing_policy(resource)
     has_quorum = (resource.option("options", "quorum") or "off") != "off"
     if policy == "dont-care" and not has_quorum:
         yield Problem(
             subject=f"DRBD {resource.name}",
-            message="no fencing policy: after a split both sides go on writing, and their data diverge",
+            said="no fencing policy: after a split both sides go on writing, and their data diverge",
             chain="fencing dont-care (the default); no quorum",
             yaml="replication: {fencing: resource-and-stonith}",
             by_hand=_policy_steps(resource),
@@ -141,7 +140,7 @@ def _check_drbd_fencing(facts: Facts, resource: DrbdResource) -> Iterator[RuleRe
     elif policy == "resource-only" and not _is_customary(facts, resource, policy):
         yield Problem(
             subject=f"DRBD {resource.name}",
-            message="writes go on while the peer is being outdated, which cannot work when all links are down",
+            said="writes go on while the peer is being outdated, which cannot work when all links are down",
             chain="fencing resource-only; expected resource-and-stonith",
             yaml="replication: {fencing: resource-and-stonith}",
             by_hand=_policy_steps(resource),
@@ -149,13 +148,13 @@ def _check_drbd_fencing(facts: Facts, resource: DrbdResource) -> Iterator[RuleRe
 
 
 @for_each(_used_resources)
-def _check_drbd_handlers(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+def _check_drbd_handlers(facts: Facts, resource: DrbdResource) -> Iterator[Problem]:
     policy = fencing_policy(resource)
     lacking = _missing_handlers(resource)
     if policy != "dont-care" and lacking:
         yield Problem(
             subject=f"DRBD {resource.name}",
-            message="no fence-peer handler: I/O stays suspended when the peer is lost"
+            said="no fence-peer handler: I/O stays suspended when the peer is lost"
             if FENCE in lacking
             else "no unfence-peer handler: an outdated replica stays outdated, and the next failover has no target",
             chain=f"fencing {policy}; no handler {format_list(lacking)}",
@@ -165,7 +164,7 @@ def _check_drbd_handlers(facts: Facts, resource: DrbdResource) -> Iterator[RuleR
 
 
 @for_each(_used_resources)
-def _check_drbd_client_fencing(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+def _check_drbd_client_fencing(facts: Facts, resource: DrbdResource) -> Iterator[Problem]:
     for client in resource.clients:
         policies = {
             connection.fencing or fencing_policy(resource)
@@ -175,7 +174,7 @@ def _check_drbd_client_fencing(facts: Facts, resource: DrbdResource) -> Iterator
         if "resource-and-stonith" in policies:
             yield Problem(
                 subject=f"DRBD {resource.name}",
-                message=f"if the diskless node {client} is lost, all writes stop until {client} is fenced",
+                said=f"if the diskless node {client} is lost, all writes stop until {client} is fenced",
                 chain=f"fencing resource-and-stonith towards {client}, disk none; expected dont-care",
                 yaml="the templates set dont-care; " + SETUP,
                 by_hand=(_connection_steps(resource),),
@@ -192,11 +191,11 @@ def _connection_steps(resource: DrbdResource) -> str:
 
 
 @for_each(_used_resources)
-def _check_drbd_two_primaries(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+def _check_drbd_two_primaries(facts: Facts, resource: DrbdResource) -> Iterator[Problem]:
     if allows_two_primaries(resource) and _count_promoted(facts, resource) < 2:
         yield Problem(
             subject=f"DRBD {resource.name}",
-            message="both sides may write at any time, which destroys an ordinary file system",
+            said="both sides may write at any time, which destroys an ordinary file system",
             chain="allow-two-primaries yes, permanently; a migration needs the option only for seconds, and sets "
             "it then",
             yaml="drbd: options: leave allow-two-primaries out",
@@ -205,13 +204,13 @@ def _check_drbd_two_primaries(facts: Facts, resource: DrbdResource) -> Iterator[
 
 
 @for_each(_used_resources)
-def _check_drbd_after_split(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+def _check_drbd_after_split(facts: Facts, resource: DrbdResource) -> Iterator[Problem]:
     for name in ("after-sb-0pri", "after-sb-1pri", "after-sb-2pri"):
         policy = resource.option("net", name) or "disconnect"
         if policy.split()[0] not in SAFE_AFTER_SPLIT and not _is_customary(facts, resource, policy):
             yield Problem(
                 subject=f"DRBD {resource.name}",
-                message="after a split brain DRBD discards the writes of one side without asking",
+                said="after a split brain DRBD discards the writes of one side without asking",
                 chain=f"{name} {policy}; expected disconnect",
                 yaml=f"drbd: options: leave {name} out",
                 by_hand=(f"net {{ {name} disconnect; }}   # in the resource, then drbdadm adjust",),
@@ -219,15 +218,14 @@ def _check_drbd_after_split(facts: Facts, resource: DrbdResource) -> Iterator[Ru
 
 
 @for_each(_used_resources)
-def _check_drbd_ping(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+def _check_drbd_ping(facts: Facts, resource: DrbdResource) -> Iterator[Problem]:
     interval = net_number(resource, "ping-int", PING_INTERVAL_S)
     connect = net_number(resource, "connect-int", CONNECT_S)
     limit = net_number(resource, "timeout", TIMEOUT_DS)
     if limit > interval * 10 or limit > connect * 10:
         yield Problem(
             subject=f"DRBD {resource.name}",
-            message="timeout too long: drbdadm refuses the configuration, or DRBD drops the connection between two "
-            "pings",
+            said="timeout too long: drbdadm refuses the configuration, or DRBD drops the connection between two pings",
             chain=f"timeout {limit / 10:g} s; ping-int {interval} s, connect-int {connect} s",
             yaml="replication: {timeout: 60, ping_interval: 10}",
             by_hand=("net { timeout 60; ping-int 10; }   # in the resource, then drbdadm adjust",),
@@ -235,12 +233,12 @@ def _check_drbd_ping(facts: Facts, resource: DrbdResource) -> Iterator[RuleResul
 
 
 @for_each(_used_resources)
-def _check_drbd_ping_short(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+def _check_drbd_ping_short(facts: Facts, resource: DrbdResource) -> Iterator[Problem]:
     answer = net_number(resource, "ping-timeout", PING_TIMEOUT_DS)
     if answer < 3:
         yield Problem(
             subject=f"DRBD {resource.name}",
-            message="ping-timeout too short: after a short pause of the network the peer counts as lost, and is fenced",
+            said="ping-timeout too short: after a short pause of the network the peer counts as lost, and is fenced",
             chain=f"ping-timeout {answer / 10:g} s; at least 0.3 s",
             yaml="replication: {ping_timeout: 5}",
             by_hand=("net { ping-timeout 5; }   # in the resource, then drbdadm adjust",),
@@ -248,12 +246,12 @@ def _check_drbd_ping_short(facts: Facts, resource: DrbdResource) -> Iterator[Rul
 
 
 @for_each(_used_resources)
-def _check_drbd_protocol(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+def _check_drbd_protocol(facts: Facts, resource: DrbdResource) -> Iterator[Problem]:
     protocol = resource.option("net", "protocol") or "C"
     if protocol.upper() != "C":
         yield Problem(
             subject=f"DRBD {resource.name}",
-            message="a failover loses writes that the guest was told are on disk",
+            said="a failover loses writes that the guest was told are on disk",
             chain=f"protocol {protocol}; expected C",
             yaml="replication: {protocol: C}",
             by_hand=("net { protocol C; }   # in the resource, then drbdadm adjust",),
@@ -261,11 +259,11 @@ def _check_drbd_protocol(facts: Facts, resource: DrbdResource) -> Iterator[RuleR
 
 
 @for_each(_used_resources)
-def _check_drbd_io_error(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+def _check_drbd_io_error(facts: Facts, resource: DrbdResource) -> Iterator[Problem]:
     if resource.option("disk", "on-io-error") == "pass_on":
         yield Problem(
             subject=f"DRBD {resource.name}",
-            message="an error of the local disk reaches the guest, although the peer has the data",
+            said="an error of the local disk reaches the guest, although the peer has the data",
             chain="on-io-error pass_on; expected detach",
             yaml="replication: {on_io_error: detach}",
             by_hand=("disk { on-io-error detach; }   # in the resource, then drbdadm adjust",),
@@ -273,11 +271,11 @@ def _check_drbd_io_error(facts: Facts, resource: DrbdResource) -> Iterator[RuleR
 
 
 @for_each(_used_resources)
-def _check_drbd_quorum(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+def _check_drbd_quorum(facts: Facts, resource: DrbdResource) -> Iterator[Problem]:
     if len(resource.hosts) > 2 and (resource.option("options", "quorum") or "off") == "off":
         yield Problem(
             subject=f"DRBD {resource.name}",
-            message="no quorum: a replica that is cut off may go on alone",
+            said="no quorum: a replica that is cut off may go on alone",
             chain=f"{len(resource.hosts)} hosts, quorum off",
             yaml="the templates set quorum majority for DRBD on three nodes; " + SETUP,
             by_hand=("options { quorum majority; on-no-quorum suspend-io; }   # then drbdadm adjust",),
@@ -285,20 +283,20 @@ def _check_drbd_quorum(facts: Facts, resource: DrbdResource) -> Iterator[RuleRes
 
 
 @for_each(_used_resources)
-def _check_drbd_verify(facts: Facts, resource: DrbdResource) -> Iterator[RuleResult]:
+def _check_drbd_verify(facts: Facts, resource: DrbdResource) -> Iterator[Problem]:
     if not resource.option("net", "verify-alg"):
         yield Problem(
             subject=f"DRBD {resource.name}",
-            message="the replicas cannot be compared: a silent difference shows only after a failover",
+            said="the replicas cannot be compared: a silent difference shows only after a failover",
             chain="no verify-alg",
             yaml="replication: {verify_algorithm: sha256}",
             by_hand=("net { verify-alg sha256; }   # in the resource, then drbdadm adjust",),
         )
 
 
-def _check_drbd_authentication(facts: Facts) -> Iterator[RuleResult]:
-    yield from (each for each in _used_resources(facts) if isinstance(each, Unknown))
-    used = {each.name for each in _used_resources(facts) if not isinstance(each, Unknown)}
+def _check_drbd_authentication(facts: Facts) -> Iterator[Problem]:
+    yield from (each for each in _used_resources(facts) if isinstance(each, Problem))
+    used = {each.name for each in _used_resources(facts) if not isinstance(each, Problem)}
     if not used:
         return
     yield from find_unknown_nodes(facts, "drbd")
@@ -307,7 +305,7 @@ def _check_drbd_authentication(facts: Facts) -> Iterator[RuleResult]:
         if names := [each.name for each in resources if not each.option("net", drbd_conf.ALGORITHM)]:
             yield Problem(
                 subject=f"DRBD {', '.join(names)} on {node.node}",
-                message="whoever has the peer's address can read and overwrite the disk",
+                said="whoever has the peer's address can read and overwrite the disk",
                 chain="no cram-hmac-alg; kvmha adds it to its own global_common.conf once all nodes are online with "
                 "this version",
                 by_hand=(
@@ -317,11 +315,11 @@ def _check_drbd_authentication(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_drbd_screen_port(facts: Facts) -> Iterator[RuleResult]:
+def _check_drbd_screen_port(facts: Facts) -> Iterator[Problem]:
     for name, ports in facts.pool_ports.items():
         yield from _find_screen_port(f"pool {name}", ports, "pools: ports")
     for resource in _used_resources(facts):
-        if isinstance(resource, Unknown):
+        if isinstance(resource, Problem):
             yield resource
         else:
             numbers = (int(port) for port in resource.ports if port.isdecimal())
@@ -333,19 +331,19 @@ def _find_screen_port(subject: str, ports: Iterable[int], field: str) -> Iterato
     if port := next((port for port in ports if port in SCREEN_PORTS), None):
         yield Problem(
             subject=subject,
-            message="a guest's screen can take the port while DRBD does not listen, and the replicas cannot connect",
+            said="a guest's screen can take the port while DRBD does not listen, and the replicas cannot connect",
             chain=f"port {port}; libvirt gives a screen with autoport the first free port from {SCREEN_PORTS[0]} on",
             yaml=f"{field}: none from {SCREEN_PORTS[0]} to {SCREEN_PORTS[-1]} for new disks",
             by_hand=("remote_display_port_min above DRBD's ports   # in /etc/libvirt/qemu.conf, for disks in use",),
         )
 
 
-def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
-    yield from (each for each in _used_resources(facts) if isinstance(each, Unknown))
-    for resource in (each for each in _used_resources(facts) if not isinstance(each, Unknown) and each.is_version_9):
+def _check_drbd_max_peers(facts: Facts) -> Iterator[Problem]:
+    yield from (each for each in _used_resources(facts) if isinstance(each, Problem))
+    for resource in (each for each in _used_resources(facts) if not isinstance(each, Problem) and each.is_version_9):
         with_disk = set(resource.hosts) - set(resource.clients)
         for node in list_nodes(facts, "drbd"):
-            if isinstance(node, Unknown):
+            if isinstance(node, Problem):
                 yield node
                 continue
             if not any(is_same_node(name, node.uname or node.node) for name in with_disk):
@@ -356,7 +354,7 @@ def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
             if 1 in (max_peers.get(device) for device in resource.devices):
                 yield Problem(
                     subject=subject,
-                    message="after a power cut while the peer is away, DRBD 9.2.16 can lose acknowledged writes",
+                    said="after a power cut while the peer is away, DRBD 9.2.16 can lose acknowledged writes",
                     chain="metadata with space for one peer",
                     by_hand=(
                         advise_step(
@@ -373,7 +371,7 @@ def _check_drbd_max_peers(facts: Facts) -> Iterator[RuleResult]:
                 )
             elif not max_peers.keys() >= set(resource.devices):
                 reason = "metadata not read (run this check there, or give --facts)"
-                yield Unknown(subject=subject, message=node.why_unknown.get("drbd_max_peers", reason))
+                yield not_known(subject, node.why_unknown.get("drbd_max_peers", reason))
 
 
 RULES = in_area(
@@ -389,6 +387,7 @@ RULES = in_area(
     Rule(
         id="drbd-handlers",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_drbd_handlers,
         looks_at="The handlers fence-peer and unfence-peer, with a fencing policy.",

@@ -10,34 +10,33 @@ from kvmha.cluster.check.rule import (
     ERROR,
     NODES,
     WARNING,
-    Problem,
     Rule,
-    RuleResult,
-    Unknown,
     find_unknown_nodes,
     in_area,
     known_nodes,
+    not_known,
     required_cib,
 )
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.facts import Facts
+from kvmha.problem import FAILOVER, Problem
 from kvmha.remedy import advise
 from kvmha.tools.libvirt import hook
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT, GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Cib, Expression, is_true
 
 
-def _check_drbd_convert(facts: Facts) -> Iterator[RuleResult]:
+def _check_drbd_convert(facts: Facts) -> Iterator[Problem]:
     for name in primary_role.list_retired(required_cib(facts)):
         yield Problem(
             subject=name,
-            message=primary_role.RETIRED,
+            said=primary_role.RETIRED,
             chain="no node can start or stop it, so its guest cannot start",
             by_hand=(primary_role.CONVERSION,),
         )
 
 
-def _check_drbd_hook(facts: Facts) -> Iterator[RuleResult]:
+def _check_drbd_hook(facts: Facts) -> Iterator[Problem]:
     if not any(map(primary_role.list_named, facts.resources((GUEST_AGENT,)))):
         return
     yield from find_unknown_nodes(facts, "has_libvirt_hook")
@@ -45,7 +44,7 @@ def _check_drbd_hook(facts: Facts) -> Iterator[RuleResult]:
         if not node.has_libvirt_hook:
             yield Problem(
                 subject=node.node,
-                message="no guest on DRBD can migrate to this node: its libvirt lacks the hook that promotes the disks",
+                said="no guest on DRBD can migrate to this node: its libvirt lacks the hook that promotes the disks",
                 chain=f"{hook.PATH} is missing, or not executable",
                 by_hand=(
                     f"install kvmha's package again on {node.node}, or after pip: "
@@ -54,21 +53,21 @@ def _check_drbd_hook(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_drbd_untied(facts: Facts) -> Iterator[RuleResult]:
+def _check_drbd_untied(facts: Facts) -> Iterator[Problem]:
     live = required_cib(facts)
     ties = primary_role.list_ties(live)
     in_sets = {name for each in live.colocations for one in each.sets for name in one.resources}
     for guest in facts.resources((GUEST_AGENT,)):
         named = primary_role.list_named(guest)
         if named and (guest.parent or guest.id in in_sets):
-            yield Unknown(subject=guest.id, message="its constraints are those of a group or a set")
+            yield not_known(guest.id, "its constraints are those of a group or a set")
             continue
         lacking = [f"{disk}: {lack}" for disk in named for lack in _list_lacking(live, guest.id, disk)]
         lacking += [f"{disk}: not in drbd_resources" for disk in ties.get(guest.id, ()) if disk not in named]
         if lacking:
             yield Problem(
                 subject=guest.id,
-                message="is not tied to a DRBD disk: it can start without the disk, or lose it while it runs",
+                said="is not tied to a DRBD disk: it can start without the disk, or lose it while it runs",
                 chain="; ".join(lacking),
                 yaml="guests: name the resource under disks; "
                 + advise(f"kvmha cluster apply cluster.yaml --overwrite {guest.id}", blanks=["cluster.yaml"]),
@@ -104,6 +103,7 @@ RULES = in_area(
     Rule(
         id="drbd-untied",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_drbd_untied,
         looks_at="That drbd_resources of a guest and its constraints name the same disks.",
@@ -120,6 +120,7 @@ RULES = in_area(
     Rule(
         id="drbd-convert",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_drbd_convert,
         looks_at="Resources of the former agent DRBDPrimary.",

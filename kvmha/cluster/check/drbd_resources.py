@@ -12,18 +12,7 @@ from kvmha.cluster.check.drbd_configuration import (
     net_number,
 )
 from kvmha.cluster.check.remedies import APPLY, set_timeout
-from kvmha.cluster.check.rule import (
-    CIB,
-    ERROR,
-    RING,
-    WARNING,
-    Problem,
-    Rule,
-    RuleResult,
-    in_area,
-    required_cib,
-    required_ring,
-)
+from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Rule, in_area, required_cib, required_ring
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.guest_stacks import GuestStacks
@@ -31,6 +20,7 @@ from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.cluster.facts.ties import PROMOTE
 from kvmha.policy import timing
 from kvmha.policy.values.formats import format_exact_seconds
+from kvmha.problem import FAILOVER, Problem
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.drbd.drbd_conf import DrbdResource
 from kvmha.tools.pacemaker.agent_names import DRBD_AGENT, GUEST_AGENT
@@ -45,7 +35,7 @@ def _find_clone(facts: Facts, resource: Resource) -> Resource | None:
     return around if around.kind == "clone" else None
 
 
-def _check_drbd_promoted_max(facts: Facts) -> Iterator[RuleResult]:
+def _check_drbd_promoted_max(facts: Facts) -> Iterator[Problem]:
     single = {each.name for each in facts.drbd or () if not allows_two_primaries(each)}
     for resource in facts.resources(DRBD_AGENTS):
         most = facts.ties.count_instances((resource.id, PROMOTE))
@@ -55,7 +45,7 @@ def _check_drbd_promoted_max(facts: Facts) -> Iterator[RuleResult]:
             refuser = resource.agent if is_own else "DRBD without allow-two-primaries"
             yield Problem(
                 subject=clone,
-                message=f"both replicas are to stay promoted, which {refuser} refuses",
+                said=f"both replicas are to stay promoted, which {refuser} refuses",
                 chain=f"promoted-max {most}",
                 yaml="the templates use a clone that is not promotable; " + APPLY,
                 by_hand=(
@@ -66,7 +56,7 @@ def _check_drbd_promoted_max(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_drbd_notify(facts: Facts) -> Iterator[RuleResult]:
+def _check_drbd_notify(facts: Facts) -> Iterator[Problem]:
     for resource in facts.resources(DRBD_AGENTS):
         clone = _find_clone(facts, resource)
         if clone is None or is_true(clone.meta.get("notify", resource.meta.get("notify", "false"))):
@@ -75,19 +65,19 @@ def _check_drbd_notify(facts: Facts) -> Iterator[RuleResult]:
         if not is_own or clone.is_promotable:
             yield Problem(
                 subject=clone.id,
-                message="no notifications: the agent learns late that a peer has gone",
+                said="no notifications: the agent learns late that a peer has gone",
                 chain="notify not set",
                 yaml="the templates set this option; " + APPLY,
                 commands=(f"pcs resource meta {clone.id} notify=true",),
             )
 
 
-def _check_drbd_no_clone(facts: Facts) -> Iterator[RuleResult]:
+def _check_drbd_no_clone(facts: Facts) -> Iterator[Problem]:
     for resource in facts.resources(DRBD_AGENTS):
         if _find_clone(facts, resource) is None:
             yield Problem(
                 subject=resource.id,
-                message="not a clone: only one node has the device up, and nothing is replicated",
+                said="not a clone: only one node has the device up, and nothing is replicated",
                 chain=f"{resource.agent} outside a clone",
                 yaml="the templates make the clone; " + APPLY,
                 by_hand=(advise(f"pcs resource clone {resource.id} notify=true interleave=true"),),
@@ -103,7 +93,7 @@ def peer_lost_s(drbd: DrbdResource | None) -> float:
     )
 
 
-def _check_drbd_promote_time(facts: Facts) -> Iterator[RuleResult]:
+def _check_drbd_promote_time(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     for resource in facts.resources((*DRBD_AGENTS, GUEST_AGENT)):
         operation = "promote" if resource.agent in DRBD_AGENTS else "start"
@@ -119,7 +109,7 @@ def _check_drbd_promote_time(facts: Facts) -> Iterator[RuleResult]:
         if limit < least:
             yield Problem(
                 subject=resource.id,
-                message=f"{operation} timeout too short: after the loss of the peer, the timeout expires before DRBD "
+                said=f"{operation} timeout too short: after the loss of the peer, the timeout expires before DRBD "
                 "and the cluster have detected the loss",
                 chain=f"max(DRBD {lost:g} s, token + consensus {member:g} s) + handler {HANDLER_S:g} s = "
                 f"{least:g} s > {operation} {format_exact_seconds(limit)}{'' if is_set else ', which nobody set'}",
@@ -128,7 +118,7 @@ def _check_drbd_promote_time(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_drbd_loose(facts: Facts) -> Iterator[RuleResult]:
+def _check_drbd_loose(facts: Facts) -> Iterator[Problem]:
     stacks = GuestStacks(facts)
     # Where it is known who needs a disk, storage-untied names the constraint.
     used = facts.ties.colocated | {need.lower for guest in facts.guests for need in stacks.list_needs(guest.id)}
@@ -140,7 +130,7 @@ def _check_drbd_loose(facts: Facts) -> Iterator[RuleResult]:
             target = f"Promoted {around.id}" if around.is_promotable else around.id
             yield Problem(
                 subject=resource.parent or resource.id,
-                message="no guest is colocated with this resource: a guest can start where its disk is not writable",
+                said="no guest is colocated with this resource: a guest can start where its disk is not writable",
                 chain="no mandatory colocation names the resource",
                 yaml="guests: name the resource under disks; " + APPLY,
                 by_hand=(advise(f"pcs constraint colocation add GUEST with {target}", blanks=["GUEST"]),),
@@ -152,6 +142,7 @@ RULES = in_area(
     Rule(
         id="drbd-promoted-max",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_drbd_promoted_max,
         looks_at="promoted-max against the agent and allow-two-primaries.",
@@ -168,6 +159,7 @@ RULES = in_area(
     Rule(
         id="drbd-no-clone",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_drbd_no_clone,
         looks_at="That DRBD is a clone.",
@@ -176,6 +168,7 @@ RULES = in_area(
     Rule(
         id="drbd-promote-time",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(RING, CIB),
         find=_check_drbd_promote_time,
         looks_at="The timeout of a promotion against DRBD's detection, token and consensus, and the handler.",

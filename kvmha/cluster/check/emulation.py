@@ -4,30 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.rule import (
-    CIB,
-    NODES,
-    WARNING,
-    Problem,
-    Rule,
-    RuleResult,
-    find_unknown_nodes,
-    for_each_node,
-    in_area,
-)
+from kvmha.cluster.check.rule import CIB, NODES, WARNING, Rule, find_unknown_nodes, for_each_node, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.policy.hosts.node_facts import NodeFacts
+from kvmha.problem import Problem
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.accelerator import DEVICE, EMULATED
 
 
 @for_each_node("has_kvm")
-def _check_no_kvm(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+def _check_no_kvm(facts: Facts, node: NodeFacts) -> Iterator[Problem]:
     if not node.has_kvm:
         yield Problem(
             subject=node.node,
-            message="has no KVM: guests that need it do not start there, and new ones are emulated",
+            said="has no KVM: guests that need it do not start there, and new ones are emulated",
             chain=f"there is no {DEVICE}",
             by_hand=(
                 "switch on VT-x or AMD-V (SVM) in the host's firmware; dmesg | grep -i kvm shows what is missing",
@@ -35,7 +26,7 @@ def _check_no_kvm(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
         )
 
 
-def _check_emulated_guest(facts: Facts) -> Iterator[RuleResult]:
+def _check_emulated_guest(facts: Facts) -> Iterator[Problem]:
     yield from find_unknown_nodes(facts, "definitions")
     for guest in facts.guests:
         path = definition_path(guest.resource.params)
@@ -50,7 +41,7 @@ def _check_emulated_guest(facts: Facts) -> Iterator[RuleResult]:
         if is_defined_so or any(each.runs_emulated for each in seen):
             yield Problem(
                 subject=guest.id,
-                message=EMULATED,
+                said=EMULATED,
                 chain="<domain type='qemu'>" if is_defined_so else "it runs with an older definition",
                 by_hand=(change, restart) if is_defined_so else (restart,),
             )

@@ -5,17 +5,18 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Iterator
 
-from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule, RuleResult, in_area, required_ring
+from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Rule, in_area, required_ring
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import Outlet, list_levels, list_outlets
 from kvmha.cluster.facts.records import FenceDevice
 from kvmha.policy.fencing.fencing_levels import MAINS_LOST, SWITCHES, UNKNOWN, kind_of, predict_course
 from kvmha.policy.networks.network_links import normalize_address
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import FAILOVER, Problem
 from kvmha.remedy import advise, advise_step
 
 
-def _check_fencing_same_device(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_same_device(facts: Facts) -> Iterator[Problem]:
     owners: dict[Outlet, tuple[str, str]] = {}
     for target in facts.node_names:
         for device in _list_own_switches(facts, target):
@@ -29,7 +30,7 @@ def _check_fencing_same_device(facts: Facts) -> Iterator[RuleResult]:
                 option = "plug=OUTLET" if outlet.plug else "ip=ADDRESS"
                 yield Problem(
                     subject=device.id,
-                    message=f"{same}: fencing {target} powers off {owner}",
+                    said=f"{same}: fencing {target} powers off {owner}",
                     chain=f"{outlet} for {owner} and for {target}",
                     yaml=f"nodes: {target}: fencing: options: a separate ip or plug",
                     by_hand=(advise(f"pcs stonith update {device.id} {option}", blanks=[option]),),
@@ -48,21 +49,21 @@ def _list_own_switches(facts: Facts, node: str) -> list[FenceDevice]:
     ]
 
 
-def _check_fencing_on_node(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_on_node(facts: Facts) -> Iterator[Problem]:
     addresses = {address: node.name for node in required_ring(facts).nodes for _, address in node.addresses}
     for device in facts.fence_devices:
         owner = addresses.get(normalize_address(device.address))
         if owner:
             yield Problem(
                 subject=device.id,
-                message=f"has an address of node {owner}: the device fails together with {owner}",
+                said=f"has an address of node {owner}: the device fails together with {owner}",
                 chain=f"ip {device.address} is an address of {owner}",
                 yaml="nodes: fencing: options: ip of the management controller",
                 by_hand=(advise(f"pcs stonith update {device.id} ip=ADDRESS", blanks=["ip=ADDRESS"]),),
             )
 
 
-def _check_fencing_network(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_network(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     networks = set()
     for number in ring.links:
@@ -75,7 +76,7 @@ def _check_fencing_network(facts: Facts) -> Iterator[RuleResult]:
         if ip and len(networks) == 1 and ip in next(iter(networks)):
             yield Problem(
                 subject=device.id,
-                message="on the same network as corosync's only link: if that network fails, no node can be fenced",
+                said="on the same network as corosync's only link: if that network fails, no node can be fenced",
                 chain=f"ip {ip} is in {next(iter(networks))}",
                 yaml="nodes: management controllers on a network of their own, or a second link",
             )
@@ -88,7 +89,7 @@ def _parse_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address |
         return None
 
 
-def _check_fencing_power(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_power(facts: Facts) -> Iterator[Problem]:
     for node in facts.node_names:
         course = predict_course(list_levels(facts, node), MAINS_LOST)
         # A node that cannot be fenced with mains either has a rule of its own.
@@ -101,7 +102,7 @@ def _check_fencing_power(facts: Facts) -> Iterator[RuleResult]:
         way = "a quorum device and sbd" if facts.is_pair else "sbd"
         yield Problem(
             subject=node,
-            message=f"cannot be fenced without mains, as its management controller is off then too: {effect} until "
+            said=f"cannot be fenced without mains, as its management controller is off then too: {effect} until "
             "somebody runs " + advise(f"kvmha cluster start --without {node}"),
             chain=f"each fencing level needs {format_list(sorted({device.agent for device in course.failed}), 'or')}",
             yaml=f"{way}, or nodes: fencing: a power strip with level: {number} (docs/fencing.md)",
@@ -125,6 +126,7 @@ RULES = in_area(
     Rule(
         id="fencing-same-device",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_fencing_same_device,
         looks_at="The addresses and plugs of the fence devices.",
@@ -133,6 +135,7 @@ RULES = in_area(
     Rule(
         id="fencing-on-node",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(RING, CIB),
         find=_check_fencing_on_node,
         looks_at="That no fence device has the address of a node.",

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, RuleResult, in_area, required_cib
+from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Rule, in_area, required_cib
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import Outlet, get_configured, list_levels, list_outlets
 from kvmha.policy.fencing.fencing_levels import ISOLATES, MAINS, WATCHDOG, Level, dependency_of, is_target
 from kvmha.policy.fencing.power_agents import STRIP_AGENTS
 from kvmha.policy.values.formats import format_count
+from kvmha.problem import FAILOVER, Problem
 from kvmha.remedy import advise
 
 RUNS_ON = "fencing succeeds while the node runs on, and its guests start a second time"
@@ -35,7 +36,7 @@ def _advise_joining(node: str, level: Level, device: str) -> tuple[str, ...]:
     return advise(f"pcs stonith level remove {level.number} target {node}"), add
 
 
-def _check_stranger(facts: Facts) -> Iterator[RuleResult]:
+def _check_stranger(facts: Facts) -> Iterator[Problem]:
     devices = {device.id: device for device in facts.fence_devices}
     # Pacemaker has a device of this name of its own then (*Pacemaker Explained*, stonith-watchdog-timeout).
     built_in = (WATCHDOG,) if facts.watchdog_wait_s else ()
@@ -45,7 +46,7 @@ def _check_stranger(facts: Facts) -> Iterator[RuleResult]:
         if lacking:
             yield Problem(
                 subject=subject,
-                message=f"no such fence device: {', '.join(lacking)}; the level always fails",
+                said=f"no such fence device: {', '.join(lacking)}; the level always fails",
                 by_hand=(f"make {', '.join(lacking)}, or name the right device in that level",),
             )
         nodes = [node for node in facts.node_names if is_target(level.target, node, {})]
@@ -55,30 +56,30 @@ def _check_stranger(facts: Facts) -> Iterator[RuleResult]:
         if foreign:
             yield Problem(
                 subject=subject,
-                message=f"{foreign[0].id} is for another node; the level always fails",
+                said=f"{foreign[0].id} is for another node; the level always fails",
                 chain=f"its pcmk_host_list or pcmk_host_map names {', '.join(foreign[0].targets or ())}",
                 by_hand=("name the right device in that level",),
             )
 
 
-def _check_no_effect(facts: Facts) -> Iterator[RuleResult]:
+def _check_no_effect(facts: Facts) -> Iterator[Problem]:
     for node, level in _walk_levels(facts):
         if level.is_empty_promise:
             yield Problem(
                 subject=_name_level(node, level),
-                message=f"switches nothing: {RUNS_ON}",
+                said=f"switches nothing: {RUNS_ON}",
                 chain=f"{level.devices[0].agent} only permits the devices after it in its own level",
                 yaml=f"nodes: {node}: fencing: the same level for it and for the device that switches",
                 by_hand=_advise_joining(node, level, "DEVICE"),
             )
 
 
-def _check_isolates(facts: Facts) -> Iterator[RuleResult]:
+def _check_isolates(facts: Facts) -> Iterator[Problem]:
     for node, level in _walk_levels(facts):
         if level.acting and level.acting == level.of_kind(ISOLATES):
             yield Problem(
                 subject=_name_level(node, level),
-                message="only cuts the node off: its guests run on, with their other disks and networks",
+                said="only cuts the node off: its guests run on, with their other disks and networks",
                 chain=f"{level.acting[0].agent} switches no power",
                 yaml=f"nodes: {node}: fencing: a device that switches the power, in the same level",
                 by_hand=_advise_joining(node, level, "DEVICE"),
@@ -90,7 +91,7 @@ def _list_strip_outlets(facts: Facts, node: str, level: Level) -> list[Outlet]:
     return [outlet for device in strips for outlet in list_outlets(device, node)]
 
 
-def _check_one_cable(facts: Facts) -> Iterator[RuleResult]:
+def _check_one_cable(facts: Facts) -> Iterator[Problem]:
     cables: dict[str, set[Outlet]] = {node: set() for node in facts.node_names}
     for node, level in _walk_levels(facts):
         cables[node].update(_list_strip_outlets(facts, node, level))
@@ -102,7 +103,7 @@ def _check_one_cable(facts: Facts) -> Iterator[RuleResult]:
         if chain:
             yield Problem(
                 subject=_name_level(node, level),
-                message=f"may leave a power supply on: then {RUNS_ON}",
+                said=f"may leave a power supply on: then {RUNS_ON}",
                 chain=chain,
                 yaml=f"nodes: {node}: fencing: one outlet for each power supply, all with the same level",
                 by_hand=_advise_joining(node, level, "DEVICE"),
@@ -123,7 +124,7 @@ def _why_cable_is_left(node: str, outlets: list[Outlet], cables: dict[str, set[O
     return ""
 
 
-def _check_mixed(facts: Facts) -> Iterator[RuleResult]:
+def _check_mixed(facts: Facts) -> Iterator[Problem]:
     for node, level in _walk_levels(facts):
         controllers = [device.name for device in level.devices if dependency_of(device.agent) == MAINS]
         strips = [device.name for device in level.devices if device.agent in STRIP_AGENTS]
@@ -132,7 +133,7 @@ def _check_mixed(facts: Facts) -> Iterator[RuleResult]:
             number = min(max(facts.topology_of(node)) + 1, 9)
             yield Problem(
                 subject=_name_level(node, level),
-                message="needs both the management controller and a power strip: it fails if either does, as without "
+                said="needs both the management controller and a power strip: it fails if either does, as without "
                 "mains",
                 chain=f"{', '.join(level.names)} must all succeed",
                 yaml=f"nodes: {node}: fencing: one later level for all strips, such as level: {level.number + 1}",
@@ -149,6 +150,7 @@ RULES = in_area(
     Rule(
         id="fencing-level-stranger",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_stranger,
         looks_at="The devices that a fencing level names.",

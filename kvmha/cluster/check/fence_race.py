@@ -6,13 +6,14 @@ import math
 from collections.abc import Iterator
 
 from kvmha.cluster.check.remedies import APPLY, set_property
-from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Problem, Rule, RuleResult, in_area
+from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Rule, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import get_configured, list_levels
 from kvmha.cluster.facts.records import FenceDevice
 from kvmha.policy.cluster.cluster_snapshot import parse_score
 from kvmha.policy.fencing.fencing_levels import predict_course
 from kvmha.policy.values.formats import format_count, format_exact_seconds
+from kvmha.problem import Problem
 
 DELAY_S = 5
 """The delay before the preferred node is fenced, as suggested in cluster.yaml."""
@@ -57,7 +58,7 @@ def _delay_commands(facts: Facts, first: str, second: str) -> tuple[str, ...]:
     return (*commands, *more)
 
 
-def _check_fencing_race(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_race(facts: Facts) -> Iterator[Problem]:
     pair = _pair_delays(facts)
     if pair is None or facts.seconds("priority-fencing-delay", 0.0):
         return
@@ -65,8 +66,7 @@ def _check_fencing_race(facts: Facts) -> Iterator[RuleResult]:
     if all(facts.fencing_of(node) for node in (first, second)) and abs(fixed[0] - fixed[1]) == 0 and not any(random):
         yield Problem(
             subject=f"{first} and {second}",
-            message="equal delays: after a split the nodes fence each other at the same moment, and both are powered "
-            "off",
+            said="equal delays: after a split the nodes fence each other at the same moment, and both are powered off",
             chain=f"delay for {first} {format_exact_seconds(fixed[0])}, for {second} {format_exact_seconds(fixed[1])}, "
             "priority-fencing-delay 0",
             yaml="timing: {fencing_delay: 5}",
@@ -74,7 +74,7 @@ def _check_fencing_race(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_fencing_head_start(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_head_start(facts: Facts) -> Iterator[Problem]:
     pair = _pair_delays(facts)
     if pair is None or any(pair[3]):
         return
@@ -83,7 +83,7 @@ def _check_fencing_head_start(facts: Facts) -> Iterator[RuleResult]:
     if 0 < difference < HEAD_START_S:
         yield Problem(
             subject=f"{first} and {second}",
-            message="delays too close: the second fencing may start before the first has succeeded, and both nodes are "
+            said="delays too close: the second fencing may start before the first has succeeded, and both nodes are "
             "powered off",
             chain=f"delays {format_exact_seconds(fixed[0])} and {format_exact_seconds(fixed[1])}: "
             f"{format_exact_seconds(difference)} apart, at least {format_exact_seconds(HEAD_START_S)}",
@@ -92,7 +92,7 @@ def _check_fencing_head_start(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_fencing_chance(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_chance(facts: Facts) -> Iterator[Problem]:
     pair = _pair_delays(facts)
     if pair is None or not any(pair[3]):
         return
@@ -102,7 +102,7 @@ def _check_fencing_chance(facts: Facts) -> Iterator[RuleResult]:
         share = min(1.0, 2 * HEAD_START_S / most) if most else 1.0
         yield Problem(
             subject=f"{first} and {second}",
-            message=f"random delays decide which node survives, and in about {share:.0%} of all splits both nodes are "
+            said=f"random delays decide which node survives, and in about {share:.0%} of all splits both nodes are "
             "powered off",
             chain=f"pcmk_delay_max leaves {format_exact_seconds(most)} to chance; with less than "
             f"{format_exact_seconds(HEAD_START_S)} between the delays both nodes are powered off",
@@ -111,7 +111,7 @@ def _check_fencing_chance(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_priority_delay_short(facts: Facts) -> Iterator[RuleResult]:
+def _check_priority_delay_short(facts: Facts) -> Iterator[Problem]:
     delay = facts.seconds("priority-fencing-delay", 0.0)
     longest = max(
         (
@@ -124,7 +124,7 @@ def _check_priority_delay_short(facts: Facts) -> Iterator[RuleResult]:
     if 0 < delay < 2 * longest:
         yield Problem(
             subject="priority-fencing-delay",
-            message="too short: the delay of a fence device can be longer, and the node with the more important guests "
+            said="too short: the delay of a fence device can be longer, and the node with the more important guests "
             "is fenced",
             chain=f"priority-fencing-delay {format_exact_seconds(delay)} < 2 x the longest delay of a device "
             f"{format_exact_seconds(longest)}",
@@ -133,7 +133,7 @@ def _check_priority_delay_short(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_delays_add_up(facts: Facts) -> Iterator[RuleResult]:
+def _check_delays_add_up(facts: Facts) -> Iterator[Problem]:
     priority_s = facts.seconds("priority-fencing-delay", 0.0)
     if not facts.is_pair or not priority_s:
         return
@@ -144,7 +144,7 @@ def _check_delays_add_up(facts: Facts) -> Iterator[RuleResult]:
             terms = " + ".join(f"{name} {seconds:g}" for name, seconds in delays[node].items())
             yield Problem(
                 subject=node,
-                message="the delays of its fence devices add up: in a split the node with the more important guests "
+                said="the delays of its fence devices add up: in a split the node with the more important guests "
                 "may be fenced, or both",
                 chain=f"{terms} = {total_s:g} s against priority-fencing-delay {format_exact_seconds(priority_s)}",
                 yaml="no delay in the options of devices, as the templates delay the first one; " + APPLY,
@@ -159,7 +159,7 @@ def _list_configured_delays(facts: Facts, node: str) -> dict[str, float]:
     return {name: seconds for name, seconds in delays.items() if seconds}
 
 
-def _check_priority_delay_tie(facts: Facts) -> Iterator[RuleResult]:
+def _check_priority_delay_tie(facts: Facts) -> Iterator[Problem]:
     pair = _pair_delays(facts)
     delay = facts.seconds("priority-fencing-delay", 0.0)
     if pair is None or not delay or any(pair[3]):
@@ -170,7 +170,7 @@ def _check_priority_delay_tie(facts: Facts) -> Iterator[RuleResult]:
     if fixed[0] == fixed[1] and (len(configured) == 1 or not _is_steered(facts)):
         yield Problem(
             subject=f"{first} and {second}",
-            message="no delay while the guests of both nodes have the same total priority: after a split both nodes "
+            said="no delay while the guests of both nodes have the same total priority: after a split both nodes "
             "are powered off",
             chain=f"priority-fencing-delay {format_exact_seconds(delay)} only where priorities differ; device delays "
             f"{format_exact_seconds(fixed[0])} and {format_exact_seconds(fixed[1])}",
@@ -183,14 +183,14 @@ def _is_steered(facts: Facts) -> bool:
     return any(device != device.as_configured() for node in facts.node_names for device in _list_devices(facts, node))
 
 
-def _check_priority_delay_idle(facts: Facts) -> Iterator[RuleResult]:
+def _check_priority_delay_idle(facts: Facts) -> Iterator[Problem]:
     delay = facts.seconds("priority-fencing-delay", 0.0)
     if not delay or not facts.guests:
         return
     if not any(parse_score(guest.resource.meta.get("priority", "")) for guest in facts.guests):
         yield Problem(
             subject="priority-fencing-delay",
-            message="no effect: no guest has a priority, so no node is preferred",
+            said="no effect: no guest has a priority, so no node is preferred",
             chain=f"priority-fencing-delay {format_exact_seconds(delay)}; priority 0 on "
             f"{format_count(len(facts.guests), 'guest')}",
             yaml="guests: a priority for each guest",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.cluster.check.remedies import APPLY, set_operation, set_property
-from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule, RuleResult, in_area, required_cib
+from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Rule, in_area, required_cib
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.fence_times import fence_action, fence_timeout, find_needed_time
@@ -14,6 +14,7 @@ from kvmha.policy.cluster.cluster_snapshot import parse_score
 from kvmha.policy.fencing import fencing_levels
 from kvmha.policy.fencing.power_agents import CHASSIS_AGENTS, CONTROLLER_AGENTS, POWER_ON_ALERT
 from kvmha.policy.values.formats import format_exact_seconds, format_list
+from kvmha.problem import FAILOVER, Problem
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib.properties import is_fencing_concurrent, version_of
 
@@ -24,12 +25,12 @@ WAITING_KINDS = (fencing_levels.RESETS, fencing_levels.CONFIRMS, fencing_levels.
 """Devices that never look at the power."""
 
 
-def _check_fencing_off(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_off(facts: Facts) -> Iterator[Problem]:
     if not facts.is_on("stonith-enabled", default=True):
         can_fence = all(_can_be_fenced(facts, node) for node in facts.node_names)
         yield Problem(
             subject="stonith-enabled",
-            message="fencing is off: guests of an unresponsive node start elsewhere while they may still run there",
+            said="fencing is off: guests of an unresponsive node start elsewhere while they may still run there",
             chain=f"stonith-enabled={facts.property_('stonith-enabled')}",
             yaml="properties: leave stonith-enabled out",
             commands=(set_property(facts, "stonith-enabled", "true"),) if can_fence else (),
@@ -41,13 +42,13 @@ def _can_be_fenced(facts: Facts, node: str) -> bool:
     return fencing_levels.predict_course(list_levels(facts, node)).level is not None
 
 
-def _check_fencing_none(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_none(facts: Facts) -> Iterator[Problem]:
     for node in facts.node_names:
         course = fencing_levels.predict_course(list_levels(facts, node))
         if course.level is None and course.failed:
             yield Problem(
                 subject=node,
-                message="is fenced only after a crash of its kernel: after any other failure its guests stay down",
+                said="is fenced only after a crash of its kernel: after any other failure its guests stay down",
                 chain=f"each fencing level needs {format_list((device.name for device in course.failed), 'or')}",
                 yaml=f"nodes: {node}: fencing: fence_kdump alone in level 1, and a device with level: 2",
                 by_hand=(advise(f"pcs stonith level add 2 {node} DEVICE", blanks=["DEVICE"]),),
@@ -55,7 +56,7 @@ def _check_fencing_none(facts: Facts) -> Iterator[RuleResult]:
         elif course.level is None:
             yield Problem(
                 subject=node,
-                message="no fence device and no watchdog: if the node fails, its guests stay down until an "
+                said="no fence device and no watchdog: if the node fails, its guests stay down until an "
                 "administrator intervenes",
                 yaml=f"nodes: {node}: fencing: a device",
                 by_hand=(
@@ -64,25 +65,25 @@ def _check_fencing_none(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_fencing_disabled(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_disabled(facts: Facts) -> Iterator[Problem]:
     for device in facts.fence_devices:
         if not device.is_enabled:
             yield Problem(
                 subject=device.id,
-                message="disabled: the device fences no node",
+                said="disabled: the device fences no node",
                 chain="target-role=Stopped",
                 commands=(f"pcs stonith enable {device.id}",),
             )
 
 
-def _check_fencing_stranger(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_stranger(facts: Facts) -> Iterator[Problem]:
     names = facts.member_names
     for device in facts.fence_devices:
         for target in device.targets or ():
             if names and target not in names:
                 yield Problem(
                     subject=device.id,
-                    message=f"no such node: {target}",
+                    said=f"no such node: {target}",
                     chain=f"pcmk_host_list or pcmk_host_map names {target} (nodes: {', '.join(names)})",
                     yaml="nodes: the name that uname -n prints on the host",
                     by_hand=(
@@ -91,18 +92,18 @@ def _check_fencing_stranger(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-def _check_startup_fencing(facts: Facts) -> Iterator[RuleResult]:
+def _check_startup_fencing(facts: Facts) -> Iterator[Problem]:
     if not facts.is_on("startup-fencing", default=True):
         yield Problem(
             subject="startup-fencing",
-            message="off: a node that has not joined yet counts as powered off, and its guests start elsewhere while "
+            said="off: a node that has not joined yet counts as powered off, and its guests start elsewhere while "
             "they may run there",
             chain="startup-fencing=false",
             commands=(set_property(facts, "startup-fencing", "true"),),
         )
 
 
-def _check_fencing_timeout(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_timeout(facts: Facts) -> Iterator[Problem]:
     for device in facts.fence_devices:
         if fencing_levels.kind_of(device.agent) in WAITING_KINDS:
             continue
@@ -112,7 +113,7 @@ def _check_fencing_timeout(facts: Facts) -> Iterator[RuleResult]:
             wanted = int(-(-times.most_s // 10) * 10)
             yield Problem(
                 subject=device.id,
-                message="timeout too short: Pacemaker gives up while the agent still waits for the power, and the node "
+                said="timeout too short: Pacemaker gives up while the agent still waits for the power, and the node "
                 "counts as not fenced",
                 chain=f"{times.chain} > {whose} {format_exact_seconds(limit)}",
                 yaml=f"nodes: fencing: options: {{pcmk_reboot_timeout: {wanted}s, pcmk_off_timeout: {wanted}s}}",
@@ -121,13 +122,13 @@ def _check_fencing_timeout(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_fencing_cycle(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_cycle(facts: Facts) -> Iterator[Problem]:
     for device in facts.fence_devices:
         is_switch = fencing_levels.kind_of(device.agent) != fencing_levels.PERMITS
         if is_switch and device.params.get("method") == "cycle" and fence_action(facts, device) == "reboot":
             yield Problem(
                 subject=device.id,
-                message="reports success as soon as the controller accepts the command, even if the node stays on",
+                said="reports success as soon as the controller accepts the command, even if the node stays on",
                 chain="method=cycle, action reboot",
                 yaml="nodes: fencing: options: leave method out",
                 commands=(f"pcs stonith update {device.id} method=onoff",),
@@ -140,18 +141,18 @@ def _monitor_commands(facts: Facts, device: FenceDevice) -> tuple[str, ...]:
     return set_operation(facts, resource, "monitor", options) if resource is not None else ()
 
 
-def _check_fencing_unwatched(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_unwatched(facts: Facts) -> Iterator[Problem]:
     for device in facts.fence_devices:
         if not device.has_monitor:
             yield Problem(
                 subject=device.id,
-                message="not monitored: a fault shows only when the device is needed",
+                said="not monitored: a fault shows only when the device is needed",
                 chain="no monitor operation with an interval",
                 commands=_monitor_commands(facts, device),
             )
 
 
-def _check_fencing_self(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_self(facts: Facts) -> Iterator[Problem]:
     names = facts.node_names
     for device in facts.fence_devices:
         for target in device.targets or ():
@@ -166,20 +167,20 @@ def _check_fencing_self(facts: Facts) -> Iterator[RuleResult]:
                 ]
                 yield Problem(
                     subject=device.id,
-                    message=f"may run only on {target}, the node that it fences",
+                    said=f"may run only on {target}, the node that it fences",
                     chain=f"a negative score on {', '.join(others)}",
                     commands=tuple(f"pcs constraint delete {name}" for name in bans),
                 )
 
 
-def _check_fencing_serial(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_serial(facts: Facts) -> Iterator[Problem]:
     usual = is_fencing_concurrent(required_cib(facts).properties)
     if len(facts.node_names) > 2 and not facts.is_on("concurrent-fencing", default=usual is not False):
         value = facts.property_("concurrent-fencing")
         version = facts.property_("dc-version").partition("-")[0]
         yield Problem(
             subject="concurrent-fencing",
-            message="nodes are fenced one after another: if two nodes fail together, the second fencing waits until "
+            said="nodes are fenced one after another: if two nodes fail together, the second fencing waits until "
             "the first has ended",
             chain=f"concurrent-fencing={value}" if value else f"not set, and off by default in Pacemaker {version}",
             yaml="the templates set this option; " + APPLY,
@@ -187,7 +188,7 @@ def _check_fencing_serial(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_fencing_outlet(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_outlet(facts: Facts) -> Iterator[Problem]:
     version = version_of(required_cib(facts).properties)
     if version >= NAMES_PLUG:
         for device in facts.fence_devices:
@@ -196,19 +197,18 @@ def _check_fencing_outlet(facts: Facts) -> Iterator[RuleResult]:
             if outlet and has_plugs and not {"plug", "pcmk_host_argument"} & device.params.keys():
                 yield Problem(
                     subject=device.id,
-                    message="Pacemaker passes plug=NODE beside this port, and the agent may switch another outlet",
+                    said="Pacemaker passes plug=NODE beside this port, and the agent may switch another outlet",
                     chain=f"port={outlet}, pcmk_host_argument not set, Pacemaker {'.'.join(map(str, version))}",
                     yaml="the templates set this option; " + APPLY,
                     commands=(f"pcs stonith update {device.id} pcmk_host_argument=none",),
                 )
 
 
-def _check_fencing_stays_off(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_stays_off(facts: Facts) -> Iterator[Problem]:
     if facts.property_("stonith-action", "reboot") in ("off", "poweroff"):
         yield Problem(
             subject="stonith-action",
-            message="a fenced node stays off until an administrator powers it on: the cluster has no spare node "
-            "meanwhile",
+            said="a fenced node stays off until an administrator powers it on: the cluster has no spare node meanwhile",
             chain=f"stonith-action={facts.property_('stonith-action')}",
             commands=(set_property(facts, "stonith-action", "reboot"),),
         )
@@ -220,7 +220,7 @@ def _check_fencing_stays_off(facts: Facts) -> Iterator[RuleResult]:
         ):
             yield Problem(
                 subject=device.id,
-                message="leaves a fenced node off until an administrator powers it on: the cluster has no spare node "
+                said="leaves a fenced node off until an administrator powers it on: the cluster has no spare node "
                 "meanwhile",
                 chain=f"pcmk_reboot_action=off, and no alert {POWER_ON_ALERT} that names the node",
                 yaml="nodes: fencing: options: leave pcmk_reboot_action out",
@@ -273,6 +273,7 @@ RULES = in_area(
     Rule(
         id="fencing-timeout",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_fencing_timeout,
         looks_at="stonith-timeout, or the device's own timeout, against the time that the fence agent may take.",
@@ -313,6 +314,7 @@ RULES = in_area(
     Rule(
         id="fencing-outlet",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_fencing_outlet,
         looks_at="Devices with port but without pcmk_host_argument, with Pacemaker 3.0.1 or later.",

@@ -5,23 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.cluster.check.remedies import APPLY
-from kvmha.cluster.check.rule import (
-    CIB,
-    ERROR,
-    RING,
-    WARNING,
-    Problem,
-    Rule,
-    RuleResult,
-    in_area,
-    required_cib,
-    required_ring,
-)
+from kvmha.cluster.check.rule import CIB, ERROR, RING, WARNING, Rule, in_area, required_cib, required_ring
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import ADDRESS_AGENTS
 from kvmha.cluster.facts.ties import ACTION_OF_ROLE, START, split_colocation
 from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.networks.network_links import normalize_address
+from kvmha.problem import Problem
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Cib, Colocation, Resource, is_true, parse_interval_ms
 
@@ -29,21 +19,21 @@ BOOTH_AGENT = "ocf:pacemaker:booth-site"
 """A guest needs it on any node, so its address can move without the guest."""
 
 
-def _check_same_address(facts: Facts) -> Iterator[RuleResult]:
+def _check_same_address(facts: Facts) -> Iterator[Problem]:
     by_address: dict[str, str] = {}
     for resource in facts.resources(ADDRESS_AGENTS):
         ip = normalize_address(resource.params.get("ip", ""), resource.params.get("nic", "").partition(":")[0])
         if ip and by_address.setdefault(ip, resource.id) != resource.id:
             yield Problem(
                 subject=resource.id,
-                message=f"same address as {by_address[ip]}: two nodes would answer for one address",
+                said=f"same address as {by_address[ip]}: two nodes would answer for one address",
                 chain=f"ip {ip}",
                 yaml="floating_ips: a different ip for each entry",
                 by_hand=("give one of the two resources another ip, or remove that resource",),
             )
 
 
-def _check_address_of_node(facts: Facts) -> Iterator[RuleResult]:
+def _check_address_of_node(facts: Facts) -> Iterator[Problem]:
     nodes = required_ring(facts).nodes
     addresses = {normalize_address(address): node.name for node in nodes for _, address in node.addresses}
     for resource in facts.resources(ADDRESS_AGENTS):
@@ -51,15 +41,14 @@ def _check_address_of_node(facts: Facts) -> Iterator[RuleResult]:
         if owner:
             yield Problem(
                 subject=resource.id,
-                message=f"has the address of node {owner}: when the floating IP starts, {owner} drops out of the "
-                "cluster",
+                said=f"has the address of node {owner}: when the floating IP starts, {owner} drops out of the cluster",
                 chain=f"ip {resource.params['ip']}",
                 yaml="floating_ips: an ip that no node has",
                 by_hand=(advise(f"pcs resource update {resource.id} ip=ADDRESS", blanks=["ip=ADDRESS"]),),
             )
 
 
-def _check_address_order(facts: Facts) -> Iterator[RuleResult]:
+def _check_address_order(facts: Facts) -> Iterator[Problem]:
     guests = {guest.id for guest in facts.guests}
     for resource in facts.resources(ADDRESS_AGENTS):
         for colocation in required_cib(facts).colocations:
@@ -67,7 +56,7 @@ def _check_address_order(facts: Facts) -> Iterator[RuleResult]:
             if colocation.resource == resource.id and guest in guests and not _is_ordered(facts, guest, resource.id):
                 yield Problem(
                     subject=resource.id,
-                    message=f"no order after {guest}: clients connect before the guest runs",
+                    said=f"no order after {guest}: clients connect before the guest runs",
                     chain=f"{colocation.id}, but no order {guest} then {resource.id}",
                     yaml="floating_ips: follows sets the colocation and the order; " + APPLY,
                     commands=(f"pcs constraint order start {guest} then start {resource.id}",),
@@ -79,13 +68,13 @@ def _is_ordered(facts: Facts, one: str, other: str) -> bool:
     return facts.ties.is_after((one, START), (other, START)) or facts.ties.is_after((other, START), (one, START))
 
 
-def _check_address_restarts(facts: Facts) -> Iterator[RuleResult]:
+def _check_address_restarts(facts: Facts) -> Iterator[Problem]:
     required = {guest.id: _list_required(facts, guest.id) for guest in facts.guests}
     for address in facts.resources(ADDRESS_AGENTS):
         if needing := [guest for guest, names in required.items() if address.id in names]:
             yield Problem(
                 subject=address.id,
-                message=f"its failures restart {', '.join(needing)}",
+                said=f"its failures restart {', '.join(needing)}",
                 chain=f"a group, a colocation or a mandatory order puts {address.id} before {needing[0]}",
                 by_hand=(f"tie {address.id} to {needing[0]} the other way round, and give it critical=false",),
             )
@@ -96,7 +85,7 @@ def _check_address_restarts(facts: Facts) -> Iterator[RuleResult]:
                 continue
             problem = Problem(
                 subject=address.id,
-                message=f"its failures move {', '.join(drawn)}, by a restart where no live migration is possible",
+                said=f"its failures move {', '.join(drawn)}, by a restart where no live migration is possible",
                 chain=f"{tie.id} has influence=true" if tie.influence else f"{tie.id}, without critical=false",
             )
             if tie.influence:
@@ -148,7 +137,7 @@ def _is_drawn(facts: Facts, tie: Colocation, guest: Resource) -> bool:
     return any(facts.ties.count_instances(each) == 1 and facts.ties.is_beside(guest.id, each) for each in primaries)
 
 
-def _check_address_banned(facts: Facts) -> Iterator[RuleResult]:
+def _check_address_banned(facts: Facts) -> Iterator[Problem]:
     locations = required_cib(facts).locations
     bans = {(each.resource, each.node) for each in locations if each.node and parse_score(each.score) == -INFINITY}
     for address in facts.resources(ADDRESS_AGENTS):
@@ -157,20 +146,20 @@ def _check_address_banned(facts: Facts) -> Iterator[RuleResult]:
             if nodes:
                 yield Problem(
                     subject=address.id,
-                    message=f"stops when {guest} moves to {', '.join(nodes)}",
+                    said=f"stops when {guest} moves to {', '.join(nodes)}",
                     chain=f"{address.id} is banned from {', '.join(nodes)}, and {guest} is not",
                     yaml=f"the same nodes for {guest} and {address.id}; " + APPLY,
                     by_hand=(f"ban {guest} from {', '.join(nodes)} too, or lift the ban of {address.id}",),
                 )
 
 
-def _check_address_unwatched(facts: Facts) -> Iterator[RuleResult]:
+def _check_address_unwatched(facts: Facts) -> Iterator[Problem]:
     for resource in facts.resources(ADDRESS_AGENTS):
         monitors = [op for op in resource.operations if op.name == "monitor" and parse_interval_ms(op.interval)]
         if not monitors:
             yield Problem(
                 subject=resource.id,
-                message="not monitored: the cluster does not detect a lost address",
+                said="not monitored: the cluster does not detect a lost address",
                 chain="no monitor operation with an interval",
                 commands=(f"pcs resource update {resource.id} op monitor interval=10s timeout=20s",),
             )

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, RuleResult, Unknown, in_area
+from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Rule, in_area, not_known
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.guest_stacks import GuestStacks, Need
 from kvmha.cluster.facts.ties import INVERSE, PROMOTE, START, Ties, invert
+from kvmha.problem import FAILOVER, PROTECTION, Problem
 from kvmha.record import Record
 from kvmha.remedy import advise_step
 
@@ -23,12 +24,12 @@ class MissingTie(Record):
     is_for_stop: bool = False
 
 
-def _check_ties(facts: Facts, *, of_failover: bool) -> Iterator[RuleResult]:
+def _check_ties(facts: Facts, *, of_failover: bool) -> Iterator[Problem]:
     stacks = GuestStacks(facts)
     missing: dict[tuple[str, str], MissingTie] = {}
     for guest in facts.guests:
         if stacks.has_storage and not facts.definitions_of(guest.resource):
-            yield Unknown(subject=guest.id, message="disks not known (no node that was asked has read its definition)")
+            yield not_known(guest.id, "disks not known (no node that was asked has read its definition)")
         for need in sorted(stacks.list_needs(guest.id), key=lambda each: each.is_assumed):
             for tie in _list_missing(facts.ties, need):
                 breaks_failover = not tie.is_for_stop and not stacks.is_on_all_nodes(need)
@@ -39,7 +40,7 @@ def _check_ties(facts: Facts, *, of_failover: bool) -> Iterator[RuleResult]:
         need = tie.need
         problem = Problem(
             subject=name,
-            message=tie.harm if need.upper == name else f"stands on {need.upper}, which {tie.harm}",
+            said=tie.harm if need.upper == name else f"stands on {need.upper}, which {tie.harm}",
             chain=need.reason,
             is_assumed=need.is_assumed,
         )
@@ -107,6 +108,7 @@ RULES = in_area(
     Rule(
         id="storage-untied",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=lambda facts: _check_ties(facts, of_failover=True),
         looks_at="Colocations and orders with what a guest stands on, if that moves.",
@@ -115,6 +117,7 @@ RULES = in_area(
     Rule(
         id="tie-missing",
         severity=WARNING,
+        blocks=(PROTECTION,),
         needs=(CIB,),
         find=lambda facts: _check_ties(facts, of_failover=False),
         looks_at="The same with clones on all nodes; the order of the stops.",

@@ -13,14 +13,12 @@ from kvmha.cluster.check.rule import (
     NODES,
     NOTE,
     WARNING,
-    Problem,
     Rule,
-    RuleResult,
-    Unknown,
     find_unknown_nodes,
     for_each_node,
     in_area,
     known_nodes,
+    not_known,
     required_cib,
 )
 from kvmha.cluster.facts import Facts
@@ -31,6 +29,7 @@ from kvmha.policy.disks.disk_places import OTHER_DISK
 from kvmha.policy.guests import guest_uses
 from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import FAILOVER, Problem
 from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true
 
@@ -38,41 +37,39 @@ LEFTOVERS = ("cli-ban-", "cli-prefer-", "cli-standby-")
 """Prefixes of the constraints that crm_resource --move and --ban leave behind."""
 
 
-def find_unknown_sizes(facts: Facts) -> Iterator[RuleResult]:
-    """Yield the Unknown for each guest whose memory is not known."""
+def find_unknown_sizes(facts: Facts) -> Iterator[Problem]:
+    """Yield the problem for each guest whose memory is not known."""
     for guest in facts.guests:
         if guest.memory_mib is None:
-            yield Unknown(
-                subject=guest.id, message="memory not known (not in the definition, the utilization or cluster.yaml)"
-            )
+            yield not_known(guest.id, "memory not known (not in the definition, the utilization or cluster.yaml)")
 
 
-def _check_guest_memory(facts: Facts) -> Iterator[RuleResult]:
+def _check_guest_memory(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         if guest.memory_mib and guest.defined_memory_mib and guest.memory_mib != guest.defined_memory_mib:
             yield Problem(
                 subject=guest.id,
-                message="memory size differs between the definition and cluster.yaml",
+                said="memory size differs between the definition and cluster.yaml",
                 chain=f"memory: {guest.memory_mib} MiB, and {guest.defined_memory_mib} MiB in the definition",
                 yaml=f"guests: memory: {guest.defined_memory_mib}",
             )
 
 
-def _check_guest_immovable(facts: Facts) -> Iterator[RuleResult]:
+def _check_guest_immovable(facts: Facts) -> Iterator[Problem]:
     stacks = GuestStacks(facts)
     for guest in facts.guests:
         # An explicit false is intended.
         if "allow-migrate" not in guest.resource.meta and not stacks.is_on_exclusive_storage(guest.id):
             yield Problem(
                 subject=guest.id,
-                message="not migrated live: a move shuts the guest down and boots it on the target",
+                said="not migrated live: a move shuts the guest down and boots it on the target",
                 chain="allow-migrate not set",
                 yaml="guests: leave migrate out, or migrate: yes",
                 commands=(f"pcs resource meta {guest.id} allow-migrate=true",),
             )
 
 
-def _check_guest_unmanaged(facts: Facts) -> Iterator[RuleResult]:
+def _check_guest_unmanaged(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         meta = guest.resource.meta
         setting = ""
@@ -84,7 +81,7 @@ def _check_guest_unmanaged(facts: Facts) -> Iterator[RuleResult]:
             name = setting.partition("=")[0]
             yield Problem(
                 subject=guest.id,
-                message="the cluster does not recover this guest",
+                said="the cluster does not recover this guest",
                 chain=setting,
                 by_hand=(
                     advise_step(f"pcs resource meta {guest.id} {name}=", condition="when the maintenance is done"),
@@ -92,27 +89,26 @@ def _check_guest_unmanaged(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_guest_requires(facts: Facts) -> Iterator[RuleResult]:
+def _check_guest_requires(facts: Facts) -> Iterator[Problem]:
     if facts.is_on("stonith-enabled", default=True):
         for guest in facts.guests:
             value = guest.resource.meta.get("requires", "")
             if value.lower() in ("nothing", "quorum"):
                 yield Problem(
                     subject=guest.id,
-                    message="starts on another node before its lost node is fenced, and may then run twice",
+                    said="starts on another node before its lost node is fenced, and may then run twice",
                     chain=f"requires={value}; expected none",
                     commands=set_meta(facts, guest.resource, {"requires": ""}),
                 )
 
 
-def _check_same_guest(facts: Facts) -> Iterator[RuleResult]:
+def _check_same_guest(facts: Facts) -> Iterator[Problem]:
     by_identity: dict[str, str] = {}
     for guest in facts.guests:
         if guest.identity and by_identity.setdefault(guest.identity, guest.id) != guest.id:
             yield Problem(
                 subject=guest.id,
-                message=f"same guest as {by_identity[guest.identity]}: one resource stops the guest that the other "
-                "starts",
+                said=f"same guest as {by_identity[guest.identity]}: one resource stops the guest that the other starts",
                 chain=f"config or domain {guest.identity}",
                 yaml="guests: a different config for each guest",
                 by_hand=("give one of the two resources another config, or unmanage and remove that resource",),
@@ -120,32 +116,32 @@ def _check_same_guest(facts: Facts) -> Iterator[RuleResult]:
 
 
 @for_each_node("definitions")
-def _check_same_uuid(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+def _check_same_uuid(facts: Facts, node: NodeFacts) -> Iterator[Problem]:
     paths: dict[str, str] = {}
     for definition in node.definitions or ():
         if definition.uuid and paths.setdefault(definition.uuid, definition.path) != definition.path:
             yield Problem(
                 subject=node.node,
-                message=f"{definition.path} has the same UUID as {paths[definition.uuid]}: only "
+                said=f"{definition.path} has the same UUID as {paths[definition.uuid]}: only "
                 "one of the guests can run on a node",
                 chain=f"uuid {definition.uuid}",
                 by_hand=(f"give {definition.path} a <uuid> of its own on every node: uuidgen",),
             )
 
 
-def _check_conflicts(facts: Facts, *codes: str) -> Iterator[RuleResult]:
+def _check_conflicts(facts: Facts, *codes: str) -> Iterator[Problem]:
     yield from find_unknown_nodes(facts, "definitions")
     for conflict in facts.conflicts:
         if conflict.code in codes:
             yield Problem(
                 subject=conflict.guest,
-                message=conflict.said,
+                said=conflict.said,
                 chain=f"the definitions of {format_list(dict.fromkeys((conflict.guest, conflict.other)))}",
                 by_hand=(guest_uses.REMEDIES[conflict.code],),
             )
 
 
-def _check_definition(facts: Facts) -> Iterator[RuleResult]:
+def _check_definition(facts: Facts) -> Iterator[Problem]:
     stacks = GuestStacks(facts)
     for guest in facts.guests:
         yield from find_unknown_nodes(facts, "definitions")
@@ -158,12 +154,12 @@ def _check_definition(facts: Facts) -> Iterator[RuleResult]:
             is_absent = definition.error.endswith(os.strerror(errno.ENOENT))
             if is_absent and stacks.may_get_definition(guest.id):
                 if not is_mounted or not facts.definitions_of(guest.resource):
-                    yield Unknown(subject=guest.id, message=f"{path} is not on {node}, where a resource may mount it")
+                    yield not_known(guest.id, f"{path} is not on {node}, where a resource may mount it")
             elif definition.error:
                 copy = advise_step(("scp", f"OTHER:{path}", path), node=node, blanks=[f"OTHER:{path}"])
                 yield Problem(
                     subject=guest.id,
-                    message=f"cannot start on {node}: {definition.error}",
+                    said=f"cannot start on {node}: {definition.error}",
                     chain=f"config {path}",
                     by_hand=(f"repair {path} where it is mounted" if is_mounted else copy,),
                 )
@@ -172,14 +168,14 @@ def _check_definition(facts: Facts) -> Iterator[RuleResult]:
         if len(by_digest) > 1:
             yield Problem(
                 subject=guest.id,
-                message="definition differs between the nodes: a failover changes the guest's virtual hardware",
+                said="definition differs between the nodes: a failover changes the guest's virtual hardware",
                 chain=f"{path}: "
                 + "; ".join(f"{' '.join(names)}: {digest[:12]}" for digest, names in sorted(by_digest.items())),
                 by_hand=(f"copy {path} from the node with the right definition to all other nodes",),
             )
 
 
-def _check_start_files(facts: Facts) -> Iterator[RuleResult]:
+def _check_start_files(facts: Facts) -> Iterator[Problem]:
     for unknown in find_unknown_nodes(facts, "definitions"):
         if unknown.subject not in facts.missing_by_node:
             yield unknown
@@ -194,7 +190,7 @@ def _check_start_files(facts: Facts) -> Iterator[RuleResult]:
             if missing and not is_reported and not facts.is_banned(guest.id, node):
                 yield Problem(
                     subject=guest.id,
-                    message=f"cannot start on {node}: missing {', '.join(missing)}",
+                    said=f"cannot start on {node}: missing {', '.join(missing)}",
                     chain=f"config {guest.identity}",
                     by_hand=_advise_restoring(missing)
                     or _advise_ejecting(facts, guest, missing)
@@ -221,40 +217,39 @@ def _advise_ejecting(facts: Facts, guest: GuestFacts, missing: tuple[str, ...]) 
     return tuple(advise_step(f"{command} {drive}", "or bring the file back") for drive in sorted(lacking))
 
 
-def _check_endless_locks(facts: Facts) -> Iterator[RuleResult]:
+def _check_endless_locks(facts: Facts) -> Iterator[Problem]:
     yield from find_unknown_nodes(facts, "definitions")
     for guest in facts.guests:
         if any(each.has_endless_locks for each in facts.definitions_of(guest.resource).values()):
             yield Problem(
                 subject=guest.id,
-                message="NFS 3 keeps the locks of a lost node: the guest stays down until that node has booted",
+                said="NFS 3 keeps the locks of a lost node: the guest stays down until that node has booted",
                 chain="a disk is on a mount with vers=3",
                 by_hand=("write vers=4.2 into /etc/fstab; then drain each node, and mount the export again",),
             )
 
 
 @for_each_node("autostarted")
-def _check_autostart(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+def _check_autostart(facts: Facts, node: NodeFacts) -> Iterator[Problem]:
     names = {definition.name for definition in node.definitions or () if definition.name}
     names |= {guest.resource.params.get("domain", "") or guest.id for guest in facts.guests}
     for name in node.autostarted or ():
         if name in names:
             yield Problem(
                 subject=node.node,
-                message=f"libvirt autostarts {name} at boot, although the guest may run on another node",
+                said=f"libvirt autostarts {name} at boot, although the guest may run on another node",
                 chain=f"/etc/libvirt/qemu/autostart/{name}.xml",
                 by_hand=(advise_step(f"virsh autostart --disable {name}", node=node.node),),
             )
 
 
-def _check_guest_remark(facts: Facts) -> Iterator[RuleResult]:
+def _check_guest_remark(facts: Facts) -> Iterator[Problem]:
     names = {guest.id: guest.resource.params.get("domain") or guest.id for guest in facts.guests}
     for remark in facts.remarks:
         if remark.resource in names and remark.reason:
             yield Problem(
                 subject=remark.resource,
-                message=f"runs on {remark.node}, but the monitor reports a problem that may break a restart or a "
-                "failover",
+                said=f"runs on {remark.node}, but the monitor reports a problem that may break a restart or a failover",
                 chain=remark.reason,
                 by_hand=(
                     advise_step(
@@ -266,14 +261,14 @@ def _check_guest_remark(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_leftover_move(facts: Facts) -> Iterator[RuleResult]:
+def _check_leftover_move(facts: Facts) -> Iterator[Problem]:
     for location in required_cib(facts).locations:
         if location.id.startswith(LEFTOVERS):
             command = f"pcs resource clear {location.resource}"
             stays = _stays_on_its_node(facts, location.resource)
             yield Problem(
                 subject=location.resource,
-                message="a manual move left a constraint behind, which pins the resource to a node, "
+                said="a manual move left a constraint behind, which pins the resource to a node, "
                 "or bans it from one, for ever",
                 chain=f"{location.id}: score {location.score or '-'} on {location.node or 'a node'}",
                 commands=(command,) if stays else (),
@@ -296,7 +291,7 @@ def _stays_on_its_node(facts: Facts, name: str) -> bool:
     return own > max(likes, default=0)
 
 
-def _check_guest_too_large(facts: Facts) -> Iterator[RuleResult]:
+def _check_guest_too_large(facts: Facts) -> Iterator[Problem]:
     if not facts.node_memory or len(facts.node_memory) < len(facts.node_names):
         return
     largest = max(facts.node_memory.values())
@@ -304,13 +299,13 @@ def _check_guest_too_large(facts: Facts) -> Iterator[RuleResult]:
         if guest.memory_mib and guest.memory_mib > largest:
             yield Problem(
                 subject=guest.id,
-                message="needs more memory than any node has",
+                said="needs more memory than any node has",
                 chain=f"{guest.memory_mib} MiB > {largest} MiB",
                 yaml="guests: memory; nodes: memory",
             )
 
 
-def _check_no_spare(facts: Facts) -> Iterator[RuleResult]:
+def _check_no_spare(facts: Facts) -> Iterator[Problem]:
     memory = facts.node_memory
     if not memory or len(memory) < len(facts.node_names) or any(guest.memory_mib is None for guest in facts.guests):
         return
@@ -324,7 +319,7 @@ def _check_no_spare(facts: Facts) -> Iterator[RuleResult]:
                 total = sum(guest.memory_mib or 0 for guest in facts.guests)
                 yield Problem(
                     subject=lost,
-                    message=f"if this node fails, no other node has capacity for {guest.id}",
+                    said=f"if this node fails, no other node has capacity for {guest.id}",
                     chain=f"guests {total} MiB in all; left "
                     + ", ".join(f"{name} {size_} MiB" for name, size_ in sorted(rest.items()))
                     + f"; {guest.id} {size} MiB, most free on one node {max(left.values(), default=0)} MiB",
@@ -379,6 +374,7 @@ RULES = in_area(
     Rule(
         id="same-guest",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_same_guest,
         looks_at="config and domain of all guests.",
@@ -387,6 +383,7 @@ RULES = in_area(
     Rule(
         id="same-uuid",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB, NODES),
         find=_check_same_uuid,
         looks_at="The UUIDs in the definitions.",
@@ -395,6 +392,7 @@ RULES = in_area(
     Rule(
         id="same-disk",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB, NODES),
         find=lambda facts: _check_conflicts(facts, guest_uses.SAME_DISK, guest_uses.BELOW_DISK),
         looks_at="The disks of all guests, under each of their names, and the images and devices below them.",
@@ -445,6 +443,7 @@ RULES = in_area(
     Rule(
         id="endless-locks",
         severity=WARNING,
+        blocks=(FAILOVER,),
         needs=(CIB, NODES),
         find=_check_endless_locks,
         looks_at="Disks on NFS 3.",

@@ -12,25 +12,24 @@ from kvmha.cluster.check.rule import (
     NOTE,
     RING,
     WARNING,
-    Problem,
     Rule,
-    RuleResult,
-    Unknown,
     find_unknown_nodes,
     for_each_node,
     in_area,
     known_nodes,
+    not_known,
     required_ring,
 )
 from kvmha.cluster.facts import Facts
 from kvmha.policy.hosts.node_facts import NodeFacts
+from kvmha.problem import Problem
 from kvmha.remedy import advise, advise_step
 
 KNET_OVERHEAD = 28
 """IPv4 and UDP; knet's own header and the encryption are extra (with knet_mtu 0 knet finds the size by itself)."""
 
 
-def _check_link_failover(facts: Facts) -> Iterator[RuleResult]:
+def _check_link_failover(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     if len(ring.links) < 2:
         return
@@ -38,7 +37,7 @@ def _check_link_failover(facts: Facts) -> Iterator[RuleResult]:
         if link.down_ms >= ring.totem.token:
             yield Problem(
                 subject=f"link {link.number}",
-                message="if this link fails, the token is lost before knet switches to another link",
+                said="if this link fails, the token is lost before knet switches to another link",
                 chain=f"knet_ping_interval {link.ping_interval} + knet_ping_timeout {link.ping_timeout} = "
                 f"{link.down_ms} ms; {ring.totem.token_chain}",
                 yaml="timing: leave knet_ping_interval and knet_ping_timeout out, so that they follow the token",
@@ -49,13 +48,12 @@ def _check_link_failover(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_link_ping(facts: Facts) -> Iterator[RuleResult]:
+def _check_link_ping(facts: Facts) -> Iterator[Problem]:
     for link in required_ring(facts).totem.links:
         if link.ping_timeout < link.ping_interval:
             yield Problem(
                 subject=f"link {link.number}",
-                message="timeout shorter than the ping interval: the link counts as down before the next ping, and "
-                "flaps",
+                said="timeout shorter than the ping interval: the link counts as down before the next ping, and flaps",
                 chain=f"knet_ping_interval {link.ping_interval} ms; knet_ping_timeout {link.ping_timeout} ms",
                 yaml="timing: knet_ping_timeout at least twice knet_ping_interval",
                 by_hand=advise_while_stopped(
@@ -64,18 +62,18 @@ def _check_link_ping(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_one_link(facts: Facts) -> Iterator[RuleResult]:
+def _check_one_link(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     if len(ring.links) == 1 and len(ring.nodes) > 1:
         yield Problem(
             subject=f"link {ring.links[0]}",
-            message="the only link: if its switch or cable fails, a healthy node is fenced",
+            said="the only link: if its switch or cable fails, a healthy node is fenced",
             yaml="nodes: a second address for each node, on a network of its own",
             by_hand=("pcs cluster link add " + " ".join(f"{node.name}=ADDRESS" for node in ring.nodes),),
         )
 
 
-def _check_links_one_network(facts: Facts) -> Iterator[RuleResult]:
+def _check_links_one_network(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     networks: dict[str, int] = {}
     for number in ring.links:
@@ -84,7 +82,7 @@ def _check_links_one_network(facts: Facts) -> Iterator[RuleResult]:
             if network and networks.setdefault(network, number) != number:
                 yield Problem(
                     subject=f"link {number}",
-                    message=f"in the same network as link {networks[network]}: both links fail together",
+                    said=f"in the same network as link {networks[network]}: both links fail together",
                     chain=f"{address} is in {network}",
                     yaml="nodes: addresses of another network for each link",
                 )
@@ -101,7 +99,7 @@ def _network_of(address: str) -> str:
 
 
 @for_each_node("addresses")
-def _check_links_one_interface(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+def _check_links_one_interface(facts: Facts, node: NodeFacts) -> Iterator[Problem]:
     ring = required_ring(facts)
     interfaces: dict[str, int] = {}
     for number in ring.links:
@@ -110,13 +108,13 @@ def _check_links_one_interface(facts: Facts, node: NodeFacts) -> Iterator[RuleRe
             if address.address == mine and interfaces.setdefault(address.interface, number) != number:
                 yield Problem(
                     subject=node.node,
-                    message=f"links {interfaces[address.interface]} and {number} share the interface "
+                    said=f"links {interfaces[address.interface]} and {number} share the interface "
                     f"{address.interface} and fail together",
                     yaml="nodes: addresses on interfaces of their own for each link",
                 )
 
 
-def _check_mtu_differs(facts: Facts) -> Iterator[RuleResult]:
+def _check_mtu_differs(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     yield from find_unknown_nodes(facts, "addresses")
     for number in ring.links:
@@ -125,14 +123,14 @@ def _check_mtu_differs(facts: Facts) -> Iterator[RuleResult]:
             mine = dict(ring.addresses(number)).get(node.node)
             address = next((address for address in node.addresses or () if address.address == mine), None)
             if address is None:
-                yield Unknown(subject=node.node, message=f"no interface has the address {mine} of link {number}")
+                yield not_known(node.node, f"no interface has the address {mine} of link {number}")
             else:
                 sizes[node.node] = address
         if len({address.mtu for address in sizes.values()}) > 1:
             least = min(address.mtu for address in sizes.values())
             yield Problem(
                 subject=f"link {number}",
-                message="MTU differs between the nodes: large packets are lost, which shows only under load",
+                said="MTU differs between the nodes: large packets are lost, which shows only under load",
                 chain=", ".join(f"{name} {address.interface} {address.mtu}" for name, address in sorted(sizes.items())),
                 yaml=f"network: {{mtu: {least}}}, until the interfaces agree",
                 by_hand=tuple(
@@ -143,7 +141,7 @@ def _check_mtu_differs(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_mtu_large(facts: Facts) -> Iterator[RuleResult]:
+def _check_mtu_large(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     if not ring.mtu:
         return
@@ -154,7 +152,7 @@ def _check_mtu_large(facts: Facts) -> Iterator[RuleResult]:
             if address.address in wanted and ring.mtu > address.mtu - KNET_OVERHEAD:
                 yield Problem(
                     subject=node.node,
-                    message=f"corosync's packets are too large for {address.interface}",
+                    said=f"corosync's packets are too large for {address.interface}",
                     chain=f"knet_mtu {ring.mtu} > mtu {address.mtu} - {KNET_OVERHEAD} = {address.mtu - KNET_OVERHEAD}",
                     yaml="network: leave mtu out, so that knet detects the MTU",
                     by_hand=(
@@ -163,23 +161,23 @@ def _check_mtu_large(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-def _check_link_mode(facts: Facts) -> Iterator[RuleResult]:
+def _check_link_mode(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     if ring.link_mode == "rr" and len(ring.links) > 1:
         yield Problem(
             subject="corosync",
-            message="link_mode rr uses all links in turn, so the slowest link sets the pace",
+            said="link_mode rr uses all links in turn, so the slowest link sets the pace",
             yaml="network: {link_mode: passive}",
             by_hand=advise_while_stopped("pcs cluster config update transport link_mode=passive"),
         )
 
 
-def _check_encryption_off(facts: Facts) -> Iterator[RuleResult]:
+def _check_encryption_off(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     if ring.transport == "knet" and "none" in (ring.cipher, ring.hash):
         yield Problem(
             subject="corosync",
-            message="traffic not protected: any host that reaches corosync's ports can join the cluster, and read and "
+            said="traffic not protected: any host that reaches corosync's ports can join the cluster, and read and "
             "change the configuration",
             chain=f"crypto_cipher {ring.cipher}, crypto_hash {ring.hash}",
             yaml="network: {crypto_cipher: aes256, crypto_hash: sha256}",
@@ -187,18 +185,18 @@ def _check_encryption_off(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_transport_old(facts: Facts) -> Iterator[RuleResult]:
+def _check_transport_old(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     if ring.transport != "knet":
         yield Problem(
             subject="corosync",
-            message=f"the transport {ring.transport} has one link, no encryption, and no adjustable MTU",
+            said=f"the transport {ring.transport} has one link, no encryption, and no adjustable MTU",
             yaml=f"the templates use knet; {ONLY_NEW}",
             by_hand=("set transport: knet in corosync.conf on every node, with the cluster stopped",),
         )
 
 
-def _check_address_is_name(facts: Facts) -> Iterator[RuleResult]:
+def _check_address_is_name(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     for number in ring.links:
         for name, address in ring.addresses(number):
@@ -207,7 +205,7 @@ def _check_address_is_name(facts: Facts) -> Iterator[RuleResult]:
             except ValueError:
                 yield Problem(
                     subject=name,
-                    message=f"link {number} uses the name {address}: without a name server corosync does not start",
+                    said=f"link {number} uses the name {address}: without a name server corosync does not start",
                     yaml="nodes: addresses instead of names",
                 )
 

@@ -12,9 +12,7 @@ from kvmha.cluster.check.rule import (
     NOTE,
     RING,
     WARNING,
-    Problem,
     Rule,
-    RuleResult,
     find_unknown_nodes,
     for_each_node,
     in_area,
@@ -26,6 +24,7 @@ from kvmha.cluster.facts import Facts
 from kvmha.policy.drbd.peer_data import is_same_node
 from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.policy.timing import HOLD_MS
+from kvmha.problem import Problem
 from kvmha.remedy import SHELL, advise_step
 
 TOKEN_LEAST_MS = 1000
@@ -37,86 +36,84 @@ SHORTEST_TIMER_MS = 30
 """The shortest timer that corosync accepts (MINIMUM_TIMEOUT in exec/totemconfig.c)."""
 
 
-def _check_token_short(facts: Facts) -> Iterator[RuleResult]:
+def _check_token_short(facts: Facts) -> Iterator[Problem]:
     totem = required_ring(facts).totem
     if totem.token < TOKEN_LEAST_MS:
         yield Problem(
             subject="corosync",
-            message=f"a token of {totem.token} ms is too short: a pause of a busy host or switch looks like a dead "
-            "node",
+            said=f"a token of {totem.token} ms is too short: a pause of a busy host or switch looks like a dead node",
             chain=f"{totem.token_chain}; at least {TOKEN_LEAST_MS} ms",
             yaml=f"timing: {{token: {TOKEN_LEAST_MS}}}",
             commands=set_totem(token=TOKEN_LEAST_MS),
         )
 
 
-def _check_token_long(facts: Facts) -> Iterator[RuleResult]:
+def _check_token_long(facts: Facts) -> Iterator[Problem]:
     totem = required_ring(facts).totem
     if totem.lost_ms > LOST_MOST_MS:
         yield Problem(
             subject="corosync",
-            message=f"a dead node is noticed only after {totem.lost_ms / 1000:g} s, and its guests are down for longer",
+            said=f"a dead node is noticed only after {totem.lost_ms / 1000:g} s, and its guests are down for longer",
             chain=f"{totem.lost_chain}; more than {LOST_MOST_MS} ms",
             yaml="timing: {token: 3000}",
             commands=set_totem(token=3000),
         )
 
 
-def _check_token_coefficient(facts: Facts) -> Iterator[RuleResult]:
+def _check_token_coefficient(facts: Facts) -> Iterator[Problem]:
     totem = required_ring(facts).totem
     if totem.token != totem.configured:
         yield Problem(
             subject="corosync",
-            message=f"the token is {totem.token} ms, not the {totem.configured} ms that corosync.conf sets",
+            said=f"the token is {totem.token} ms, not the {totem.configured} ms that corosync.conf sets",
             chain=totem.token_chain,
             yaml="the templates set token_coefficient: 0; " + APPLY,
             commands=set_totem(token_coefficient=0),
         )
 
 
-def _check_consensus_short(facts: Facts) -> Iterator[RuleResult]:
+def _check_consensus_short(facts: Facts) -> Iterator[Problem]:
     totem = required_ring(facts).totem
     if totem.nodes > 2 and totem.consensus <= totem.token:
         yield Problem(
             subject="corosync",
-            message="consensus not longer than the token: with three nodes the membership is unstable",
+            said="consensus not longer than the token: with three nodes the membership is unstable",
             chain=f"{totem.token_chain}; consensus {totem.consensus} ms; expected more than the token",
             yaml="timing: leave consensus out, so that it follows the token",
             commands=set_totem(consensus=int(totem.token * 1.2)),
         )
 
 
-def _check_consensus_join(facts: Facts) -> Iterator[RuleResult]:
+def _check_consensus_join(facts: Facts) -> Iterator[Problem]:
     totem = required_ring(facts).totem
     if totem.consensus <= totem.join:
         yield Problem(
             subject="corosync",
-            message="consensus ends before the wait for join messages does, so no membership forms",
+            said="consensus ends before the wait for join messages does, so no membership forms",
             chain=f"join {totem.join} ms; consensus {totem.consensus} ms",
             yaml="timing: leave consensus and join out",
             commands=set_totem(join=50, consensus=max(int(totem.token * 1.2), 100)),
         )
 
 
-def _check_consensus_long(facts: Facts) -> Iterator[RuleResult]:
+def _check_consensus_long(facts: Facts) -> Iterator[Problem]:
     totem = required_ring(facts).totem
     if totem.consensus > MOST_CONSENSUS_TOKENS * totem.token:
         yield Problem(
             subject="corosync",
-            message=f"each failover takes {(totem.consensus - 1.2 * totem.token) / 1000:g} s more than the token "
-            "requires",
+            said=f"each failover takes {(totem.consensus - 1.2 * totem.token) / 1000:g} s more than the token requires",
             chain=f"{totem.lost_chain}; {MOST_CONSENSUS_TOKENS:g} x token = {MOST_CONSENSUS_TOKENS * totem.token:g} ms",
             yaml="timing: leave consensus out, so that it follows the token",
             commands=set_totem(consensus=int(totem.token * 1.2)),
         )
 
 
-def _check_retransmit_short(facts: Facts) -> Iterator[RuleResult]:
+def _check_retransmit_short(facts: Facts) -> Iterator[Problem]:
     totem = required_ring(facts).totem
     if totem.retransmit < SHORTEST_TIMER_MS:
         yield Problem(
             subject="corosync",
-            message="corosync does not start: too many retransmits for this token",
+            said="corosync does not start: too many retransmits for this token",
             chain=f"{totem.token_chain} / ({totem.retransmits} retransmits + 0.2) = {totem.retransmit} ms, "
             f"less than {SHORTEST_TIMER_MS} ms",
             yaml="timing: a longer token",
@@ -124,13 +121,13 @@ def _check_retransmit_short(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_token_rests(facts: Facts) -> Iterator[RuleResult]:
+def _check_token_rests(facts: Facts) -> Iterator[Problem]:
     hold = required_ring(facts).totem.hold
     delay = facts.seconds("transition-delay", 0.0) * 1000
     if facts.guests and 0 < delay <= hold:
         yield Problem(
             subject="corosync",
-            message="some recoveries start a second late",
+            said="some recoveries start a second late",
             chain=f"hold {hold} ms >= transition-delay {delay:g} ms: Pacemaker may call the scheduler before the loss "
             "of a node is recorded, and then sleeps",
             yaml="the templates set this option; " + APPLY,
@@ -138,41 +135,41 @@ def _check_token_rests(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_node_name_missing(facts: Facts) -> Iterator[RuleResult]:
+def _check_node_name_missing(facts: Facts) -> Iterator[Problem]:
     for place, node in enumerate(required_ring(facts).nodes):
         if not node.name:
             yield Problem(
                 subject=f"node {node.nodeid or place + 1}",
-                message="no name in corosync.conf: if the host name changes, Pacemaker counts the host as two nodes",
+                said="no name in corosync.conf: if the host name changes, Pacemaker counts the host as two nodes",
                 by_hand=(f"add name: NAME to node {node.nodeid or place + 1} in corosync.conf on every node",),
             )
 
 
-def _check_node_id(facts: Facts) -> Iterator[RuleResult]:
+def _check_node_id(facts: Facts) -> Iterator[Problem]:
     by_id: dict[int, str] = {}
     for node in required_ring(facts).nodes:
         if not node.nodeid:
             yield Problem(
                 subject=node.name or "a node",
-                message="no nodeid in corosync.conf: knet does not start",
+                said="no nodeid in corosync.conf: knet does not start",
                 by_hand=("give every node a nodeid of its own in corosync.conf",),
             )
         elif by_id.setdefault(node.nodeid, node.name) != node.name:
             yield Problem(
                 subject=node.name,
-                message=f"same nodeid as {by_id[node.nodeid]}: {node.nodeid}",
+                said=f"same nodeid as {by_id[node.nodeid]}: {node.nodeid}",
                 by_hand=("give every node a nodeid of its own in corosync.conf",),
             )
 
 
-def _check_node_name_differs(facts: Facts) -> Iterator[RuleResult]:
+def _check_node_name_differs(facts: Facts) -> Iterator[Problem]:
     ring = {node.name for node in required_ring(facts).nodes if node.name}
     members = {node.name for node in required_cib(facts).nodes if node.kind in ("", "member")}
     if ring:
         for name in sorted(members - ring):
             yield Problem(
                 subject=name,
-                message="Pacemaker has a node of this name, corosync has none",
+                said="Pacemaker has a node of this name, corosync has none",
                 chain=f"corosync: {', '.join(sorted(ring))}; the CIB: {', '.join(sorted(members))}",
                 yaml="nodes: the name that uname -n prints on the host",
                 by_hand=(
@@ -182,18 +179,18 @@ def _check_node_name_differs(facts: Facts) -> Iterator[RuleResult]:
 
 
 @for_each_node("uname")
-def _check_uname_differs(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+def _check_uname_differs(facts: Facts, node: NodeFacts) -> Iterator[Problem]:
     if not is_same_node(node.uname or "", node.node):
         yield Problem(
             subject=node.node,
-            message=f"the host is called {node.uname}: programs that use uname -n do not find the node in the cluster",
+            said=f"the host is called {node.uname}: programs that use uname -n do not find the node in the cluster",
             chain=f"corosync.conf {node.node}; uname -n {node.uname}",
             yaml=f"nodes: name: {node.uname}",
             by_hand=(advise_step(f"hostnamectl set-hostname {node.node}", node=node.node),),
         )
 
 
-def _check_conf_differs(facts: Facts) -> Iterator[RuleResult]:
+def _check_conf_differs(facts: Facts) -> Iterator[Problem]:
     by_digest: dict[str, list[str]] = {}
     yield from find_unknown_nodes(facts, "corosync_conf")
     for node in known_nodes(facts, "corosync_conf"):
@@ -201,13 +198,13 @@ def _check_conf_differs(facts: Facts) -> Iterator[RuleResult]:
     if len(by_digest) > 1:
         yield Problem(
             subject="corosync.conf",
-            message="differs between the nodes",
+            said="differs between the nodes",
             chain="; ".join(f"{' '.join(names)}: {digest[:12]}" for digest, names in sorted(by_digest.items())),
             by_hand=(advise_step("pcs cluster sync", place="on the node that has the right file"),),
         )
 
 
-def _check_runtime_differs(facts: Facts) -> Iterator[RuleResult]:
+def _check_runtime_differs(facts: Facts) -> Iterator[Problem]:
     totem = required_ring(facts).totem
     written = {"token": totem.token, "consensus": totem.consensus}
     for link in totem.links:
@@ -224,7 +221,7 @@ def _check_runtime_differs(facts: Facts) -> Iterator[RuleResult]:
         if others:
             yield Problem(
                 subject=node.node,
-                message="corosync runs with times that differ from corosync.conf, until it is restarted",
+                said="corosync runs with times that differ from corosync.conf, until it is restarted",
                 chain="; ".join(others),
                 yaml="timing: set knet_ping_interval and knet_ping_timeout beside token, so that all three change "
                 "together",

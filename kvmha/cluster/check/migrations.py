@@ -7,12 +7,13 @@ from collections.abc import Iterator, Mapping
 
 from kvmha.cluster.check.operations import find_short_timeout
 from kvmha.cluster.check.remedies import APPLY, set_timeout
-from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Problem, Rule, RuleResult, in_area, required_ring
+from kvmha.cluster.check.rule import CIB, ERROR, NOTE, RING, WARNING, Rule, in_area, required_ring
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy import migration_prediction, timing
 from kvmha.policy.migration_convergence import SCHEDULES, MigrationLimits
 from kvmha.policy.migration_prediction import NONE, predict_migration
+from kvmha.problem import Problem
 
 DOWNTIME_MS = 300
 """QEMU's default limit of the pause at the end of a migration."""
@@ -21,7 +22,7 @@ FAST_MIB_S = 11_000.0
 """A network of 100 Gbit/s."""
 
 
-def _check_migrate_timeout(facts: Facts) -> Iterator[RuleResult]:
+def _check_migrate_timeout(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         if not guest.can_migrate:
             continue
@@ -38,7 +39,7 @@ def _check_migrate_timeout(facts: Facts) -> Iterator[RuleResult]:
             assumed = "" if facts.bandwidth_mib_s else " (bandwidth assumed: 1 Gbit/s)"
             yield Problem(
                 subject=guest.id,
-                message="timeout too short: every migration is aborted before the memory is copied",
+                said="timeout too short: every migration is aborted before the memory is copied",
                 chain=f"{forecast.chain}{assumed}; with reserves {limits[1]:g} s > migrate_to {limits[0]:g} s",
                 yaml="the templates compute the timeout from memory and migration.bandwidth; " + APPLY,
                 commands=set_timeout(facts, guest.resource, "migrate_to", limits[2]),
@@ -47,7 +48,7 @@ def _check_migrate_timeout(facts: Facts) -> Iterator[RuleResult]:
         elif limits:
             yield Problem(
                 subject=guest.id,
-                message="timeout too short: a migration may be aborted before the memory is copied",
+                said="timeout too short: a migration may be aborted before the memory is copied",
                 chain=f"memory not known; migrate_to {limits[0]:g} s, at least {limits[1]:g} s",
                 yaml="guests: memory",
                 commands=set_timeout(facts, guest.resource, "migrate_to", limits[2]),
@@ -61,13 +62,13 @@ def _rests_on_bandwidth(facts: Facts, guest: GuestFacts) -> bool:
     return is_default and not find_short_timeout("migrate_to", guest, facts.replace(bandwidth_mib_s=FAST_MIB_S))
 
 
-def _check_arrive_timeout(facts: Facts) -> Iterator[RuleResult]:
+def _check_arrive_timeout(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         limits = find_short_timeout("migrate_from", guest, facts) if guest.can_migrate else None
         if limits:
             yield Problem(
                 subject=guest.id,
-                message="timeout too short: a guest that has arrived counts as failed, is stopped on both nodes, and "
+                said="timeout too short: a guest that has arrived counts as failed, is stopped on both nodes, and "
                 "boots",
                 chain=f"migrate_from {limits[0]:g} s < {limits[1]:g} s",
                 yaml="the templates compute the timeout; " + APPLY,
@@ -75,14 +76,14 @@ def _check_arrive_timeout(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_migration_network(facts: Facts) -> Iterator[RuleResult]:
+def _check_migration_network(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     for guest in facts.guests:
         params = guest.resource.params
         if guest.can_migrate and not (params.get("migration_network_suffix") or params.get("migrateuri")):
             yield Problem(
                 subject=guest.id,
-                message="migrates over the network of the nodes' names, usually that of corosync's link "
+                said="migrates over the network of the nodes' names, usually that of corosync's link "
                 f"{ring.links[0] if ring.links else 0}: a saturated link delays the token",
                 chain=f"no migration_network_suffix or migrateuri; {ring.totem.token_chain}, {facts.bandwidth:g} MiB/s",
                 yaml="nodes: a migration_address for each node",
@@ -90,7 +91,7 @@ def _check_migration_network(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_migration_on_link(facts: Facts) -> Iterator[RuleResult]:
+def _check_migration_on_link(facts: Facts) -> Iterator[Problem]:
     """Yield guests whose migrateuri is in the network of link 0."""
     ring = required_ring(facts)
     if not ring.links:
@@ -102,7 +103,7 @@ def _check_migration_on_link(facts: Facts) -> Iterator[RuleResult]:
         if place in addresses or (place and _is_in_networks(place, ring.addresses(ring.links[0]))):
             yield Problem(
                 subject=guest.id,
-                message=f"migrates over corosync's link {ring.links[0]}: a saturated link delays the token",
+                said=f"migrates over corosync's link {ring.links[0]}: a saturated link delays the token",
                 chain=f"migrateuri {uri}",
                 yaml="nodes: migration_address in a network of its own",
                 by_hand=("give each node a name on a separate network first, then use that name in migrateuri",),
@@ -117,12 +118,12 @@ def _is_in_networks(text: str, addresses: tuple[tuple[str, str], ...]) -> bool:
         return False
 
 
-def _check_migration_clear(facts: Facts) -> Iterator[RuleResult]:
+def _check_migration_clear(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         if guest.can_migrate and guest.resource.params.get("migration_transport") == "tcp":
             yield Problem(
                 subject=guest.id,
-                message="migrates in clear text: anyone on the migration network can read and change the guest's "
+                said="migrates in clear text: anyone on the migration network can read and change the guest's "
                 "memory, and control libvirt",
                 chain="migration_transport=tcp",
                 yaml="migration: {transport: tls}",
@@ -130,7 +131,7 @@ def _check_migration_clear(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_migration_endless(facts: Facts) -> Iterator[RuleResult]:
+def _check_migration_endless(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         if guest.dirty_mib_s is None or guest.memory_mib is None or not guest.can_migrate:
             continue
@@ -150,7 +151,7 @@ def _check_migration_endless(facts: Facts) -> Iterator[RuleResult]:
         at_once = is_ours and name == "migration_schedule"
         yield Problem(
             subject=guest.id,
-            message="writes to memory faster than a migration copies: a migration never completes",
+            said="writes to memory faster than a migration copies: a migration never completes",
             chain=f"writes {guest.dirty_mib_s:g} MiB/s; {facts.bandwidth:g} MiB/s / {facts.migrations_at_once} "
             f"migrations at once = {speed:g} MiB/s",
             yaml=f"migration: a faster network; or guests: options: {{{name}: {value}}}",

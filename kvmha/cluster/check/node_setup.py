@@ -10,9 +10,7 @@ from kvmha.cluster.check.rule import (
     NODES,
     NOTE,
     WARNING,
-    Problem,
     Rule,
-    RuleResult,
     find_unknown_nodes,
     for_each_node,
     in_area,
@@ -22,6 +20,7 @@ from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import PROTECTION, Problem
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.packages.package_names import APT, REINSTALL
 
@@ -36,11 +35,11 @@ LIBVIRT_UNITS = ("libvirtd.service", "virtqemud.service")
 
 
 @for_each_node("is_clock_synchronised")
-def _check_clock(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+def _check_clock(facts: Facts, node: NodeFacts) -> Iterator[Problem]:
     if not node.is_clock_synchronised:
         yield Problem(
             subject=node.node,
-            message="clock not synchronised: failures expire at the wrong time, and the logs of two nodes cannot "
+            said="clock not synchronised: failures expire at the wrong time, and the logs of two nodes cannot "
             "be compared",
             chain="not synchronised",
             yaml="hosts: time_servers",
@@ -48,12 +47,12 @@ def _check_clock(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
         )
 
 
-def _check_power_key(facts: Facts) -> Iterator[RuleResult]:
+def _check_power_key(facts: Facts) -> Iterator[Problem]:
     for node_facts in facts.nodes:
         if node_facts.acpid_rule:
             yield Problem(
                 subject=node_facts.node,
-                message="shuts down cleanly when its power button is pressed, so fencing by the button takes minutes",
+                said="shuts down cleanly when its power button is pressed, so fencing by the button takes minutes",
                 chain=f"acpid runs, and acts on the button by {node_facts.acpid_rule}",
                 by_hand=(advise_step("systemctl disable --now acpid.service acpid.socket", node=node_facts.node),),
             )
@@ -62,7 +61,7 @@ def _check_power_key(facts: Facts) -> Iterator[RuleResult]:
         if node.power_key not in ("ignore", ""):
             yield Problem(
                 subject=node.node,
-                message="shuts down cleanly when its power button is pressed, so fencing by the button takes minutes",
+                said="shuts down cleanly when its power button is pressed, so fencing by the button takes minutes",
                 chain=f"logind HandlePowerKey={node.power_key}; expected ignore",
                 yaml="hosts: {power_button: ignore}",
                 by_hand=(
@@ -72,12 +71,12 @@ def _check_power_key(facts: Facts) -> Iterator[RuleResult]:
 
 
 @for_each_node("units")
-def _check_libvirt_guests(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+def _check_libvirt_guests(facts: Facts, node: NodeFacts) -> Iterator[Problem]:
     unit = node.unit("libvirt-guests.service")
     if unit and unit.is_enabled:
         yield Problem(
             subject=node.node,
-            message="libvirt-guests.service suspends or stops guests at shutdown and starts them at boot, without "
+            said="libvirt-guests.service suspends or stops guests at shutdown and starts them at boot, without "
             "the cluster",
             chain="libvirt-guests.service is enabled",
             yaml="the templates disable the service; " + SETUP,
@@ -86,7 +85,7 @@ def _check_libvirt_guests(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]
 
 
 @for_each_node("units")
-def _check_shutdown_order(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+def _check_shutdown_order(facts: Facts, node: NodeFacts) -> Iterator[Problem]:
     pacemaker = node.unit("pacemaker.service")
     if pacemaker and pacemaker.is_installed:
         for name in LIBVIRT_UNITS:
@@ -94,7 +93,7 @@ def _check_shutdown_order(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]
             if unit and unit.is_installed and name not in pacemaker.after:
                 yield Problem(
                     subject=node.node,
-                    message=f"at shutdown {name} stops before the cluster has moved the guests, and the node is fenced",
+                    said=f"at shutdown {name} stops before the cluster has moved the guests, and the node is fenced",
                     chain=f"pacemaker.service is not After={name}",
                     by_hand=(
                         advise_step(
@@ -107,7 +106,7 @@ def _check_shutdown_order(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]
 
 
 @for_each_node("units")
-def _check_cluster_not_enabled(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+def _check_cluster_not_enabled(facts: Facts, node: NodeFacts) -> Iterator[Problem]:
     lacking = [
         name
         for name in ("corosync.service", "pacemaker.service")
@@ -116,14 +115,14 @@ def _check_cluster_not_enabled(facts: Facts, node: NodeFacts) -> Iterator[RuleRe
     if lacking:
         yield Problem(
             subject=node.node,
-            message="the cluster does not start at boot: after fencing the node stays out, and the next failure "
+            said="the cluster does not start at boot: after fencing the node stays out, and the next failure "
             "finds no spare",
             chain=f"{format_list(lacking)} not enabled",
             by_hand=(advise(f"pcs cluster enable {node.node}"),),
         )
 
 
-def _check_cold_start(facts: Facts) -> Iterator[RuleResult]:
+def _check_cold_start(facts: Facts) -> Iterator[Problem]:
     results = list(_check_cluster_not_enabled(facts))
     yield from (result for result in results if not isinstance(result, Problem))
     lacking = [result.subject for result in results if isinstance(result, Problem)]
@@ -131,21 +130,21 @@ def _check_cold_start(facts: Facts) -> Iterator[RuleResult]:
     if lacking and 2 * len(lacking) >= len(facts.node_names) + has_device:
         yield Problem(
             subject=", ".join(lacking),
-            message="too few nodes start the cluster at boot for a quorum: after a blackout no guest starts",
+            said="too few nodes start the cluster at boot for a quorum: after a blackout no guest starts",
             chain=f"corosync or Pacemaker is not enabled on {len(lacking)} of {len(facts.node_names)} nodes",
             by_hand=(advise("pcs cluster enable --all"),),
         )
 
 
 @for_each_node("units")
-def _check_two_libvirts(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+def _check_two_libvirts(facts: Facts, node: NodeFacts) -> Iterator[Problem]:
     # Either is started by its socket, too.
     units = [unit.name for unit in node.units or () if unit.is_enabled]
     enabled = [next((name for name in units if name.startswith(daemon)), "") for daemon in ("libvirtd.", "virtqemud.")]
     if all(enabled):
         yield Problem(
             subject=node.node,
-            message="two libvirt daemons manage the same guests, and each daemon knows only some of the guests",
+            said="two libvirt daemons manage the same guests, and each daemon knows only some of the guests",
             chain=f"{format_list(enabled)} are enabled",
             by_hand=(
                 advise_step(
@@ -158,7 +157,7 @@ def _check_two_libvirts(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
 
 
 @for_each_node("node")
-def _check_configuration_refused(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+def _check_configuration_refused(facts: Facts, node: NodeFacts) -> Iterator[Problem]:
     is_used = {"drbd": bool(facts.resources(DRBD_AGENTS)), "sbd_header": facts.uses_sbd}
     for field, (configuration, test) in CONFIGURATIONS.items():
         refusal = node.refusal(field) if is_used.get(field, True) else ""
@@ -166,18 +165,18 @@ def _check_configuration_refused(facts: Facts, node: NodeFacts) -> Iterator[Rule
             disk = (node.sbd or {}).get("SBD_DEVICE", "").partition(";")[0]
             yield Problem(
                 subject=node.node,
-                message=f"{configuration} is refused by the program that reads it, so the settings are not checked",
+                said=f"{configuration} is refused by the program that reads it, so the settings are not checked",
                 chain=refusal,
                 by_hand=(f"{test.format(disk=disk)}   # on {node.node}, until no error is left",),
             )
 
 
 @for_each_node("alert_mistakes")
-def _check_alert_conf(facts: Facts, node: NodeFacts) -> Iterator[RuleResult]:
+def _check_alert_conf(facts: Facts, node: NodeFacts) -> Iterator[Problem]:
     for mistake in node.alert_mistakes:
         yield Problem(
             subject=node.node,
-            message="a line of alert.conf is ignored, so the recipient on that line gets no alerts",
+            said="a line of alert.conf is ignored, so the recipient on that line gets no alerts",
             chain=mistake,
             by_hand=("correct the line on that node, until kvmha alerts reports no mistake",),
         )
@@ -244,6 +243,7 @@ RULES = in_area(
     Rule(
         id="cold-start",
         severity=WARNING,
+        blocks=(PROTECTION,),
         needs=(NODES,),
         find=_check_cold_start,
         looks_at="That corosync and Pacemaker start at boot on enough nodes for a quorum.",

@@ -6,10 +6,11 @@ from collections.abc import Iterator
 
 from kvmha.cluster.check.guests import find_unknown_sizes
 from kvmha.cluster.check.remedies import APPLY, advise_lock_time, set_operation, set_timeout
-from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Problem, Rule, RuleResult, in_area, required_cib
+from kvmha.cluster.check.rule import CIB, ERROR, NOTE, WARNING, Rule, in_area, required_cib
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy import timing
+from kvmha.problem import FAILOVER, PROTECTION, Problem
 from kvmha.tools.pacemaker.cib import Operation, is_true, parse_interval_ms, parse_timeout_ms
 
 QUICK_SHUTDOWN_S = 10.0
@@ -24,7 +25,7 @@ MONITOR = {"interval": "10s", "timeout": f"{timing.MONITOR}s", "enabled": ""}
 """The monitor for a guest that has none."""
 
 
-def _check_timeout_unset(facts: Facts) -> Iterator[RuleResult]:
+def _check_timeout_unset(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         names = ("start", "stop", *(("migrate_to", "migrate_from") if guest.can_migrate else ()))
         lacking = [name for name in names if not facts.timeout_s(guest.resource, name)[1]]
@@ -34,7 +35,7 @@ def _check_timeout_unset(facts: Facts) -> Iterator[RuleResult]:
             unreadable = ", ".join(f"{name} timeout={text}" for name, text in written.items() if text)
             yield Problem(
                 subject=guest.id,
-                message=f"no usable timeout for {', '.join(lacking)}: Pacemaker allows 20 s, whatever the agent's "
+                said=f"no usable timeout for {', '.join(lacking)}: Pacemaker allows 20 s, whatever the agent's "
                 "metadata advises",
                 chain=f"{unreadable}, which Pacemaker cannot read"
                 if unreadable
@@ -55,14 +56,14 @@ def find_short_timeout(operation: str, guest: GuestFacts, facts: Facts) -> tuple
     return (limit, least, getattr(facts.wanted_timeouts(guest), operation)) if is_set and limit < least else None
 
 
-def _check_stop_timeout(facts: Facts) -> Iterator[RuleResult]:
+def _check_stop_timeout(facts: Facts) -> Iterator[Problem]:
     yield from find_unknown_sizes(facts)
     for guest in facts.guests:
         limits = find_short_timeout("stop", guest, facts)
         if limits:
             yield Problem(
                 subject=guest.id,
-                message="timeout too short: the guest is powered off before it has shut down, or the stop fails and "
+                said="timeout too short: the guest is powered off before it has shut down, or the stop fails and "
                 "the node is fenced",
                 chain=f"guest {guest.shutdown_s:g} + slack {timing.STOP_SLACK_S:g} + reserve {timing.STOP_RESERVE_S:g}"
                 f"{_format_slack(guest)} = {limits[1]:g} s > stop {limits[0]:g} s",
@@ -84,7 +85,7 @@ def _format_slack(guest: GuestFacts) -> str:
     return f" (slack {freed:.0f}: {guest.memory_mib} MiB to free)" if freed > timing.STOP_SLACK_S else ""
 
 
-def _check_start_timeout(facts: Facts) -> Iterator[RuleResult]:
+def _check_start_timeout(facts: Facts) -> Iterator[Problem]:
     yield from find_unknown_sizes(facts)
     for guest in facts.guests:
         limits = find_short_timeout("start", guest.replace(lock_s=0.0), facts)
@@ -92,7 +93,7 @@ def _check_start_timeout(facts: Facts) -> Iterator[RuleResult]:
             memory = f" + {guest.memory_mib} MiB / {timing.CLEARED_MIB_S:g} MiB/s" if guest.memory_mib else ""
             yield Problem(
                 subject=guest.id,
-                message="timeout too short: a slow start counts as failed, and the guest goes to the next node",
+                said="timeout too short: a slow start counts as failed, and the guest goes to the next node",
                 chain=f"libvirt and QEMU {timing.START_BASE_S:g} s{memory} = {limits[1]:g} s > start {limits[0]:g} s",
                 yaml="the templates compute the timeout; " + APPLY,
                 commands=set_timeout(facts, guest.resource, "start", limits[2]),
@@ -100,13 +101,13 @@ def _check_start_timeout(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_lock_timeout(facts: Facts) -> Iterator[RuleResult]:
+def _check_lock_timeout(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         limits = find_short_timeout("start", guest, facts) if guest.lock_s else None
         if limits:
             yield Problem(
                 subject=guest.id,
-                message="start timeout too short: after the loss of the guest's node, the start fails before the "
+                said="start timeout too short: after the loss of the guest's node, the start fails before the "
                 "storage is unlocked",
                 chain=f"locks of a lost node {guest.lock_s:g} s + libvirt and QEMU {limits[1] - guest.lock_s:g} s = "
                 f"{limits[1]:g} s > start {limits[0]:g} s",
@@ -123,41 +124,41 @@ def _is_watching(monitor: Operation) -> bool:
     return is_true(monitor.enabled or "true") and monitor.role != "Stopped"
 
 
-def _check_monitor_missing(facts: Facts) -> Iterator[RuleResult]:
+def _check_monitor_missing(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         monitors = _list_monitors(guest)
         if not any(map(_is_watching, monitors)):
             has_stopped = any(op.role == "Stopped" for op in monitors)
             yield Problem(
                 subject=guest.id,
-                message="not monitored: the cluster does not detect a dead guest",
+                said="not monitored: the cluster does not detect a dead guest",
                 chain="no enabled monitor with an interval for the running guest",
                 commands=() if has_stopped else set_operation(facts, guest.resource, "monitor", MONITOR),
                 by_hand=("add a monitor without a role, and with another interval",) if has_stopped else (),
             )
 
 
-def _check_monitor_slow(facts: Facts) -> Iterator[RuleResult]:
+def _check_monitor_slow(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         by_interval = {parse_interval_ms(op.interval) or 0: op for op in _list_monitors(guest) if _is_watching(op)}
         shortest_ms = min(by_interval, default=0)
         if shortest_ms > SLOWEST_MONITOR_S * 1000:
             yield Problem(
                 subject=guest.id,
-                message=f"a dead QEMU is noticed only after up to {shortest_ms / 1000:g} s",
+                said=f"a dead QEMU is noticed only after up to {shortest_ms / 1000:g} s",
                 chain=f"monitor interval {shortest_ms / 1000:g} s; at most {SLOWEST_MONITOR_S:g} s",
                 commands=set_operation(facts, guest.resource, "monitor", MONITOR, by_interval[shortest_ms]),
             )
 
 
-def _check_monitor_timeout(facts: Facts) -> Iterator[RuleResult]:
+def _check_monitor_timeout(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         for op in guest.resource.operations:
             limit = parse_timeout_ms(op.timeout or required_cib(facts).operation_defaults.get("timeout", ""))
             if op.name == "monitor" and limit and limit < 10_000:
                 yield Problem(
                     subject=guest.id,
-                    message="timeout too short: on a host with slow I/O a healthy guest counts as failed, and is "
+                    said="timeout too short: on a host with slow I/O a healthy guest counts as failed, and is "
                     "restarted",
                     chain=f"monitor timeout {limit / 1000:g} s; at least 10 s, better {timing.MONITOR} s",
                     commands=set_operation(facts, guest.resource, "monitor", {"timeout": f"{timing.MONITOR}s"}, op),
@@ -168,20 +169,20 @@ def _read_on_fail(facts: Facts, own: str) -> str:
     return own or required_cib(facts).operation_defaults.get("on-fail", "").lower()
 
 
-def _check_stop_on_fail(facts: Facts) -> Iterator[RuleResult]:
+def _check_stop_on_fail(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         for op in guest.resource.operations:
             on_fail = _read_on_fail(facts, op.on_fail)
             if op.name == "stop" and on_fail in ("ignore", "stop", "restart", "demote", "restart-container"):
                 yield Problem(
                     subject=guest.id,
-                    message="after a failed stop the guest starts on another node, and may then run twice",
+                    said="after a failed stop the guest starts on another node, and may then run twice",
                     chain=f"stop on-fail={on_fail}; expected fence",
                     commands=set_operation(facts, guest.resource, "stop", {"on-fail": "fence"}, op),
                 )
 
 
-def _check_on_fail_idle(facts: Facts) -> Iterator[RuleResult]:
+def _check_on_fail_idle(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         for op in guest.resource.operations:
             on_fail = _read_on_fail(facts, op.on_fail)
@@ -190,7 +191,7 @@ def _check_on_fail_idle(facts: Facts) -> Iterator[RuleResult]:
                 usual = "fence" if op.name == "stop" else "restart"
                 yield Problem(
                     subject=guest.id,
-                    message=f"the cluster does not react to a failed {op.name}: the guest is not recovered until an "
+                    said=f"the cluster does not react to a failed {op.name}: the guest is not recovered until an "
                     "administrator intervenes",
                     chain=f"{op.name} on-fail={on_fail}",
                     commands=set_operation(facts, guest.resource, op.name, {"on-fail": usual}, op),
@@ -219,6 +220,7 @@ RULES = in_area(
     Rule(
         id="start-timeout",
         severity=WARNING,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_start_timeout,
         looks_at="The timeout of start against the time that libvirt may take and the size of the guest.",
@@ -227,6 +229,7 @@ RULES = in_area(
     Rule(
         id="lock-timeout",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_lock_timeout,
         looks_at="The timeout of start against the time for which a server keeps the locks of a lost node.",
@@ -235,6 +238,7 @@ RULES = in_area(
     Rule(
         id="monitor-missing",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_monitor_missing,
         looks_at="The monitor of each guest.",
@@ -243,6 +247,7 @@ RULES = in_area(
     Rule(
         id="monitor-slow",
         severity=NOTE,
+        blocks=(PROTECTION,),
         needs=(CIB,),
         find=_check_monitor_slow,
         looks_at="The interval of the monitor against a minute.",
@@ -251,6 +256,7 @@ RULES = in_area(
     Rule(
         id="monitor-timeout",
         severity=WARNING,
+        blocks=(PROTECTION,),
         needs=(CIB,),
         find=_check_monitor_timeout,
         looks_at="The timeout of the monitor against ten seconds.",
@@ -267,6 +273,7 @@ RULES = in_area(
     Rule(
         id="on-fail-idle",
         severity=WARNING,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_on_fail_idle,
         looks_at="on-fail=block, and a monitor that is ignored.",

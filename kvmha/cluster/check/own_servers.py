@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, RuleResult, Unknown, in_area
+from kvmha.cluster.check.rule import CIB, NODES, WARNING, Rule, in_area, not_known
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import ADDRESS_AGENTS
 from kvmha.cluster.facts.servers import list_configured_servers
@@ -19,6 +19,7 @@ from kvmha.policy.hosts.node_facts import (
     Server,
 )
 from kvmha.policy.networks.network_links import normalize_address
+from kvmha.problem import Problem
 
 EFFECTS = {
     QUORUM_DEVICE: "its vote is missing when its node is lost, and in a cold start",
@@ -32,19 +33,19 @@ EFFECTS = {
 NEEDED_BY_NAME = (COROSYNC, QUORUM_DEVICE, FENCE_DEVICE, STORAGE_SERVER, UPS_SERVER)
 
 
-def _check_configured(facts: Facts) -> Iterator[RuleResult]:
+def _check_configured(facts: Facts) -> Iterator[Problem]:
     return _find_own(facts, list_configured_servers(facts))
 
 
-def _check_nodes(facts: Facts) -> Iterator[RuleResult]:
+def _check_nodes(facts: Facts) -> Iterator[Problem]:
     configured = {(server.role, server.host) for server in list_configured_servers(facts)}
     told = {problem.chain for problem in _find_own(facts, list_configured_servers(facts))}
     for name in facts.node_names:
         node = facts.facts_of_node(name)
         if node is None:
-            yield Unknown(subject=name, message="not asked (run this check there, or give --facts or --via)")
+            yield not_known(name, "not asked (run this check there, or give --facts or --via)")
         elif node.servers is None:
-            yield Unknown(subject=name, message=node.why_unknown.get("servers", "servers not known"))
+            yield not_known(name, node.why_unknown.get("servers", "servers not known"))
         else:
             own = [
                 each for each in node.servers if each.role == TIME_SERVER or (each.role, each.host) not in configured
@@ -66,7 +67,7 @@ def _find_own(facts: Facts, servers: Sequence[Server], dns_names: Sequence[str] 
             names = ", ".join(dns_names) if role == NAME_SERVER else ""
             yield Problem(
                 subject=host,
-                message=f"the {role} is {owner} of this cluster: {effect.format(names=names)}",
+                said=f"the {role} is {owner} of this cluster: {effect.format(names=names)}",
                 chain=f"{role} {' = '.join(_forms(facts, host))}",
                 by_hand=(f"add {names} to /etc/hosts" if names else f"use a {role} outside the cluster",),
             )

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.rule import CIB, WARNING, Problem, Rule, RuleResult, Unknown
+from kvmha.cluster.check.rule import CIB, WARNING, Rule, not_known
 from kvmha.cluster.facts import Facts
 from kvmha.policy.maintenance.shutdown import NODES_S, NOTICE_S, format_waves, predict_seconds, stop_waves
+from kvmha.problem import Problem
 from kvmha.tools.pacemaker.cib import guest_order, target_role
 
 
-def _check_battery_warning(facts: Facts) -> Iterator[RuleResult]:
+def _check_battery_warning(facts: Facts) -> Iterator[Problem]:
     if facts.cib is None or not facts.ups_warnings_s:
         return
     guests = (guest for guest in facts.guests if not target_role.is_stopped(facts.cib, guest.resource))
@@ -19,11 +20,11 @@ def _check_battery_warning(facts: Facts) -> Iterator[RuleResult]:
     needed_s = NOTICE_S + predict_seconds(waves)
     for ups, warning_s in facts.ups_warnings_s.items():
         if warning_s is None:
-            yield Unknown(subject=ups, message="battery.runtime.low not known (set power.warning_time, or use --live)")
+            yield not_known(ups, "battery.runtime.low not known (set power.warning_time, or use --live)")
         elif warning_s < needed_s:
             yield Problem(
                 subject=ups,
-                message="the UPS warns too late: guests that shut down slowly lose their power",
+                said="the UPS warns too late: guests that shut down slowly lose their power",
                 chain=f"upsmon {NOTICE_S:g} s; {format_waves(waves)}; nodes {NODES_S:g} s: {needed_s:g} s > "
                 f"{warning_s:g} s left at the warning",
                 yaml="guests: a shorter shutdown_time",

@@ -5,18 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Iterator
 
-from kvmha.cluster.check.rule import (
-    CIB,
-    ERROR,
-    NODES,
-    NOTE,
-    WARNING,
-    Problem,
-    Rule,
-    RuleResult,
-    find_unknown_nodes,
-    in_area,
-)
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Rule, find_unknown_nodes, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.policy.hosts.cluster_processor import (
@@ -29,6 +18,7 @@ from kvmha.policy.hosts.cluster_processor import (
 )
 from kvmha.policy.hosts.node_facts import GuestDefinition
 from kvmha.policy.hosts.processors import CUSTOM, EMULATED, HOST_MODEL, KVM, Cpu, NodeProcessor
+from kvmha.problem import FAILOVER, PROTECTION, Problem
 from kvmha.remedy import advise
 
 
@@ -37,14 +27,14 @@ def _list_processors(facts: Facts, kind: str) -> dict[str, NodeProcessor]:
     return {node: processor for node, processor in told.items() if processor is not None and processor.kind == kind}
 
 
-def _check_nodes(facts: Facts) -> Iterator[RuleResult]:
+def _check_nodes(facts: Facts) -> Iterator[Problem]:
     yield from find_unknown_nodes(facts, "guest_processor")
     nodes = _list_processors(facts, KVM)
     if lacks := find_differences(Cpu(mode=HOST_MODEL), nodes):
         model = describe_cpu(choose_cpu(list(nodes.values())))
         yield Problem(
             subject="processors",
-            message=f"the nodes' processors differ; new guests get the model that all nodes support, {model}",
+            said=f"the nodes' processors differ; new guests get the model that all nodes support, {model}",
             chain=describe_lacks(lacks),
             yaml="new_guests: cpu names a model, also for a node that will be added later",
         )
@@ -67,7 +57,7 @@ def _advise_other_processor(guest: str, path: str) -> tuple[str, ...]:
     return (*take_over, advise(f"kvmha guest set {guest} cpu=cluster"))
 
 
-def _check_starts(facts: Facts) -> Iterator[RuleResult]:
+def _check_starts(facts: Facts) -> Iterator[Problem]:
     yield from find_unknown_nodes(facts, "guest_processor")
     nodes = _list_processors(facts, KVM)
     definitions, running = _list_definitions(facts)
@@ -86,12 +76,12 @@ def _check_starts(facts: Facts) -> Iterator[RuleResult]:
         if lacks and all(lacks.values()):
             yield Problem(
                 subject=guest.id,
-                message=f"can start on no node with its processor {describe_cpu(cpu)}: {describe_lacks(lacks)}",
+                said=f"can start on no node with its processor {describe_cpu(cpu)}: {describe_lacks(lacks)}",
                 by_hand=_advise_other_processor(guest.id, path),
             )
 
 
-def _check_guests(facts: Facts, *, are_named: bool) -> Iterator[RuleResult]:
+def _check_guests(facts: Facts, *, are_named: bool) -> Iterator[Problem]:
     yield from find_unknown_nodes(facts, "guest_processor")
     by_kind = {kind: _list_processors(facts, kind) for kind in (KVM, EMULATED)}
     if all(len({(node.features, node.models) for node in nodes.values()}) < 2 for nodes in by_kind.values()):
@@ -123,14 +113,14 @@ def _check_guests(facts: Facts, *, are_named: bool) -> Iterator[RuleResult]:
             ):
                 yield Problem(
                     subject=guest.id,
-                    message=f"cannot migrate live to every node with the processor that it still runs with: {lacks}",
+                    said=f"cannot migrate live to every node with the processor that it still runs with: {lacks}",
                     by_hand=(advise(f"kvmha guest restart {guest.id}"),),
                 )
         elif (cpu.mode == CUSTOM) == are_named and (cpu.model if are_named else guest.can_migrate):
             lacks, model = judge(cpu, kind, names)
             yield Problem(
                 subject=guest.id,
-                message=f"{describe_harm(cpu)}: {lacks} (all have {model})",
+                said=f"{describe_harm(cpu)}: {lacks} (all have {model})",
                 by_hand=(*_advise_other_processor(guest.id, path), advise(f"kvmha guest restart {guest.id}")),
             )
 
@@ -146,6 +136,7 @@ RULES = in_area(
     Rule(
         id="cpu-missing",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB, NODES),
         find=_check_starts,
         looks_at="The model and the features that each guest names, against the processor of each of its nodes.",
@@ -154,6 +145,7 @@ RULES = in_area(
     Rule(
         id="cpu-lacking",
         severity=WARNING,
+        blocks=(FAILOVER,),
         needs=(CIB, NODES),
         find=functools.partial(_check_guests, are_named=True),
         looks_at="A model or feature that a guest names, and that only some of its nodes have.",
@@ -162,6 +154,7 @@ RULES = in_area(
     Rule(
         id="cpu-of-host",
         severity=WARNING,
+        blocks=(PROTECTION,),
         needs=(CIB, NODES),
         find=functools.partial(_check_guests, are_named=False),
         looks_at="Guests with host-model or host-passthrough, on nodes with unequal processors.",

@@ -12,19 +12,18 @@ from kvmha.cluster.check.rule import (
     NOTE,
     RING,
     WARNING,
-    Problem,
     Rule,
-    RuleResult,
-    Unknown,
     find_unknown_nodes,
     in_area,
     known_nodes,
+    not_known,
     required_cib,
 )
 from kvmha.cluster.facts import Facts
 from kvmha.policy import timing
 from kvmha.policy.cluster.cluster_snapshot import INFINITY, parse_score
 from kvmha.policy.values.formats import format_exact_seconds
+from kvmha.problem import Problem
 from kvmha.remedy import advise_step
 from kvmha.tools.pacemaker.cib import is_true, parse_interval_ms
 
@@ -44,7 +43,7 @@ SCHEDULER_PAUSE_S = 1.0
 (do_pe_invoke_callback in Pacemaker's controld_schedulerd.c)."""
 
 
-def _check_maintenance_mode(facts: Facts) -> Iterator[RuleResult]:
+def _check_maintenance_mode(facts: Facts) -> Iterator[Problem]:
     """Check maintenance-mode; a resource that was degraded before is cleaned up first, or its monitor stays off.
 
     Pacemaker takes the last failure that it keeps for a monitor that still runs (seen with 2.1.5 and 3.0.0).
@@ -55,7 +54,7 @@ def _check_maintenance_mode(facts: Facts) -> Iterator[RuleResult]:
         clear = [f"kvmha guest start {n}" if n in guests else f"crm_resource --cleanup --resource {n}" for n in names]
         yield Problem(
             subject="maintenance-mode",
-            message="on: the cluster monitors and recovers nothing",
+            said="on: the cluster monitors and recovers nothing",
             chain="maintenance-mode=true",
             by_hand=(
                 *(advise_step(command, "first, or its monitor stays off") for command in clear),
@@ -64,33 +63,33 @@ def _check_maintenance_mode(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_stop_all(facts: Facts) -> Iterator[RuleResult]:
+def _check_stop_all(facts: Facts) -> Iterator[Problem]:
     if facts.is_on("stop-all-resources", default=False):
         yield Problem(
             subject="stop-all-resources",
-            message="on: no guest runs",
+            said="on: no guest runs",
             chain="stop-all-resources=true",
             commands=(set_property(facts, "stop-all-resources", "false"),),
         )
 
 
-def _check_no_probes(facts: Facts) -> Iterator[RuleResult]:
+def _check_no_probes(facts: Facts) -> Iterator[Problem]:
     if not facts.is_on("enable-startup-probes", default=True):
         yield Problem(
             subject="enable-startup-probes",
-            message="off: a guest that already runs on a joining node is not seen, and starts a second time",
+            said="off: a guest that already runs on a joining node is not seen, and starts a second time",
             chain="enable-startup-probes=false",
             commands=(set_property(facts, "enable-startup-probes", "true"),),
         )
 
 
-def _check_migration_limit(facts: Facts) -> Iterator[RuleResult]:
+def _check_migration_limit(facts: Facts) -> Iterator[Problem]:
     limit = facts.property_("migration-limit", "-1")
     movable = [guest for guest in facts.guests if guest.can_migrate]
     if limit.startswith("-") and len(movable) > 1:
         yield Problem(
             subject="migration-limit",
-            message=f"no limit: all {len(movable)} guests of a node migrate at once, share the network, and may time "
+            said=f"no limit: all {len(movable)} guests of a node migrate at once, share the network, and may time "
             "out together",
             chain=f"migration-limit {limit}; {len(movable)} guests with allow-migrate",
             yaml="migration: {limit: 2}",
@@ -98,7 +97,7 @@ def _check_migration_limit(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_start_fatal(facts: Facts) -> Iterator[RuleResult]:
+def _check_start_fatal(facts: Facts) -> Iterator[Problem]:
     if facts.is_on("start-failure-is-fatal", default=True) and facts.guests:
         # Without a threshold a failed start would then be retried on that node for ever.
         limits = [
@@ -109,7 +108,7 @@ def _check_start_fatal(facts: Facts) -> Iterator[RuleResult]:
         ]
         yield Problem(
             subject="start-failure-is-fatal",
-            message="one failed start, such as during a restart of libvirtd, bans a guest from a node until an "
+            said="one failed start, such as during a restart of libvirtd, bans a guest from a node until an "
             "administrator cleans up",
             chain="start-failure-is-fatal=true (the default)",
             yaml="the templates set this option; " + APPLY,
@@ -117,7 +116,7 @@ def _check_start_fatal(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_threshold_missing(facts: Facts) -> Iterator[RuleResult]:
+def _check_threshold_missing(facts: Facts) -> Iterator[Problem]:
     if facts.is_on("start-failure-is-fatal", default=True):
         return
     for guest in facts.guests:
@@ -125,14 +124,14 @@ def _check_threshold_missing(facts: Facts) -> Iterator[RuleResult]:
         if text in UNLIMITED:
             yield Problem(
                 subject=guest.id,
-                message="a failed start is retried on the same node for ever, and never on another one",
+                said="a failed start is retried on the same node for ever, and never on another one",
                 chain=f"start-failure-is-fatal=false; migration-threshold {text or 'not set'}",
                 yaml="resource_defaults: {migration-threshold: 3, failure-timeout: 600s}",
                 commands=set_meta(facts, guest.resource, THRESHOLD),
             )
 
 
-def _check_failure_timeout(facts: Facts) -> Iterator[RuleResult]:
+def _check_failure_timeout(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         meta = guest.resource.meta
         if meta.get("migration-threshold", "0") not in UNLIMITED and not parse_interval_ms(
@@ -140,14 +139,14 @@ def _check_failure_timeout(facts: Facts) -> Iterator[RuleResult]:
         ):
             yield Problem(
                 subject=guest.id,
-                message="failures never expire: the fail count grows over months, and the guest leaves a healthy node",
+                said="failures never expire: the fail count grows over months, and the guest leaves a healthy node",
                 chain=f"migration-threshold {meta['migration-threshold']}; failure-timeout 0",
                 yaml="resource_defaults: {failure-timeout: 600s}",
                 commands=set_meta(facts, guest.resource, {"failure-timeout": "600s"}),
             )
 
 
-def _check_stickiness(facts: Facts) -> Iterator[RuleResult]:
+def _check_stickiness(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         own = parse_score(guest.resource.meta.get("resource-stickiness", "0")) or 0
         preferences = [
@@ -160,7 +159,7 @@ def _check_stickiness(facts: Facts) -> Iterator[RuleResult]:
             why = f"score {best} for {node}" if node else "no preference"
             yield Problem(
                 subject=guest.id,
-                message="moves by itself when a node comes back, and every move is a risk",
+                said="moves by itself when a node comes back, and every move is a risk",
                 chain=f"resource-stickiness {own}; {why}",
                 yaml="resource_defaults: {resource-stickiness: 1000}",
                 commands=set_meta(facts, guest.resource, {"resource-stickiness": str(max(1000, best + 1))})
@@ -170,36 +169,36 @@ def _check_stickiness(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_node_standby(facts: Facts) -> Iterator[RuleResult]:
+def _check_node_standby(facts: Facts) -> Iterator[Problem]:
     for node in required_cib(facts).nodes:
         for name in ("standby", "maintenance"):
             if is_true(node.attributes.get(name, "false")):
                 yield Problem(
                     subject=node.name,
-                    message="takes no guests when another node fails",
+                    said="takes no guests when another node fails",
                     chain=f"{name}={node.attributes[name]}",
                     by_hand=(advise_step(f"pcs node un{name} {node.name}", condition="when the work there is done"),),
                 )
 
 
-def _check_cib_unread(facts: Facts) -> Iterator[RuleResult]:
+def _check_cib_unread(facts: Facts) -> Iterator[Problem]:
     cib = required_cib(facts)
     for part in cib.unknown:
-        yield Unknown(subject=part.place, message="unknown element of the CIB")
+        yield not_known(part.place, "unknown element of the CIB")
     for block in (*cib.property_sets, *cib.resource_default_sets, *cib.operation_default_sets):
         if block.rule is not None:
-            yield Unknown(subject=block.id, message="values with a rule are not checked")
+            yield not_known(block.id, "values with a rule are not checked")
     for resource in cib.walk():
         if resource.conditional:
-            yield Unknown(subject=resource.id, message="values with a rule are not checked")
+            yield not_known(resource.id, "values with a rule are not checked")
 
 
-def _check_load_threshold(facts: Facts) -> Iterator[RuleResult]:
+def _check_load_threshold(facts: Facts) -> Iterator[Problem]:
     text = facts.property_("load-threshold", "80%").rstrip("%")
     if text.isdigit() and int(text) <= BUSY_LOAD * 100 and facts.guests:
         yield Problem(
             subject="load-threshold",
-            message="on busy hosts, recovery runs one action at a time",
+            said="on busy hosts, recovery runs one action at a time",
             chain=f"load-threshold {text} %; a load of {2 * int(text) / 100:g} per processor leaves one action per "
             "node",
             yaml="the templates set this option; " + APPLY,
@@ -207,13 +206,13 @@ def _check_load_threshold(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_transition_delay(facts: Facts) -> Iterator[RuleResult]:
+def _check_transition_delay(facts: Facts) -> Iterator[Problem]:
     delay = facts.seconds("transition-delay", 0.0)
     if facts.guests and not timing.TRANSITION_DELAY_MS / 1000 <= delay < SCHEDULER_PAUSE_S:
         late = "most recoveries start a second late" if not delay else "some recoveries start a second late"
         yield Problem(
             subject="transition-delay",
-            message=late if delay < SCHEDULER_PAUSE_S else "every recovery starts later than necessary",
+            said=late if delay < SCHEDULER_PAUSE_S else "every recovery starts later than necessary",
             chain=f"transition-delay {format_exact_seconds(delay)}; Pacemaker sleeps for "
             f"{format_exact_seconds(SCHEDULER_PAUSE_S)} if it decides while the loss of a node is still being recorded",
             yaml="the templates set this option; " + APPLY,
@@ -221,58 +220,57 @@ def _check_transition_delay(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_dc_deadtime(facts: Facts) -> Iterator[RuleResult]:
+def _check_dc_deadtime(facts: Facts) -> Iterator[Problem]:
     ring = facts.ring
     limit = facts.seconds("dc-deadtime", DEFAULT_DC_DEADTIME_S)
     if ring is not None and limit * 1000 <= ring.totem.lost_ms:
         wanted = int(ring.totem.lost_ms / 1000 * 2) + 1
         yield Problem(
             subject="dc-deadtime",
-            message="too short: a booting node stops waiting before corosync has found the other nodes, and fences "
-            "them",
+            said="too short: a booting node stops waiting before corosync has found the other nodes, and fences them",
             chain=f"dc-deadtime {format_exact_seconds(limit)} <= {ring.totem.lost_chain}",
             yaml=f"properties: {{dc-deadtime: {wanted}s}}",
             commands=(set_property(facts, "dc-deadtime", f"{wanted}s"),),
         )
 
 
-def _check_shutdown_lock(facts: Facts) -> Iterator[RuleResult]:
+def _check_shutdown_lock(facts: Facts) -> Iterator[Problem]:
     if facts.is_on("shutdown-lock", default=False):
         yield Problem(
             subject="shutdown-lock",
-            message="on: guests of a node that is shut down stay down until that node is back",
+            said="on: guests of a node that is shut down stay down until that node is back",
             chain="shutdown-lock=true",
             yaml="properties: leave shutdown-lock out",
             commands=(set_property(facts, "shutdown-lock", "false"),),
         )
 
 
-def _check_recheck_off(facts: Facts) -> Iterator[RuleResult]:
+def _check_recheck_off(facts: Facts) -> Iterator[Problem]:
     text = facts.property_("cluster-recheck-interval", "")
     if text and parse_interval_ms(text) == 0:
         yield Problem(
             subject="cluster-recheck-interval",
-            message="off: rules by date and expiring failures take effect only at the next cluster event",
+            said="off: rules by date and expiring failures take effect only at the next cluster event",
             chain="cluster-recheck-interval 0",
             yaml="properties: leave cluster-recheck-interval out",
             commands=(set_property(facts, "cluster-recheck-interval", ""),),
         )
 
 
-def _check_shutdown_escalation(facts: Facts) -> Iterator[RuleResult]:
+def _check_shutdown_escalation(facts: Facts) -> Iterator[Problem]:
     limit = facts.seconds("shutdown-escalation", DEFAULT_ESCALATION_S)
     needed, chain = _shutdown_time(facts)
     if needed > limit:
         yield Problem(
             subject="shutdown-escalation",
-            message="too short: the shutdown of a node times out, and the node is fenced with its remaining guests",
+            said="too short: the shutdown of a node times out, and the node is fenced with its remaining guests",
             chain=f"{chain} > shutdown-escalation {format_exact_seconds(limit)}",
             yaml=f"properties: {{shutdown-escalation: {_round_up_to_minutes(needed)}min}}",
             commands=(set_property(facts, "shutdown-escalation", f"{_round_up_to_minutes(needed)}min"),),
         )
 
 
-def _check_pacemaker_stop_limit(facts: Facts) -> Iterator[RuleResult]:
+def _check_pacemaker_stop_limit(facts: Facts) -> Iterator[Problem]:
     needed, chain = _shutdown_time(facts)
     yield from find_unknown_nodes(facts, "units")
     for node in known_nodes(facts, "units"):
@@ -280,7 +278,7 @@ def _check_pacemaker_stop_limit(facts: Facts) -> Iterator[RuleResult]:
         if unit and unit.stop_timeout_s is not None and unit.stop_timeout_s < needed:
             yield Problem(
                 subject=node.node,
-                message="at a reboot systemd kills Pacemaker while guests still migrate or shut down",
+                said="at a reboot systemd kills Pacemaker while guests still migrate or shut down",
                 chain=f"{chain} > TimeoutStopSec of pacemaker.service {format_exact_seconds(unit.stop_timeout_s)}",
                 by_hand=(
                     advise_step(

@@ -6,10 +6,11 @@ import difflib
 from collections.abc import Iterator
 
 from kvmha.cluster.check.remedies import set_property
-from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, RuleResult, in_area, required_cib
+from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Rule, in_area, required_cib
 from kvmha.cluster.check.time_values import PROPERTIES as TIMES
 from kvmha.cluster.facts import Facts
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import Problem
 from kvmha.tools.pacemaker.cib import is_true
 
 # As the metadata of the daemons of Pacemaker 2.1.5 and 3.0.0 have them.
@@ -90,13 +91,13 @@ def _has_underscores(name: str) -> bool:
     return "_" in name and name.replace("_", "-") in PROPERTIES
 
 
-def _check_values(facts: Facts) -> Iterator[RuleResult]:
+def _check_values(facts: Facts) -> Iterator[Problem]:
     for name, value in required_cib(facts).properties.items():
         expected = _expected(name, value) if value != "#default" else ""
         if _has_underscores(name):
             yield Problem(
                 subject=name,
-                message="written with underscores: Pacemaker ignores such a name, or refuses the whole configuration",
+                said="written with underscores: Pacemaker ignores such a name, or refuses the whole configuration",
                 chain=f"{name}={value}",
                 yaml=f"properties: {name.replace('_', '-')} in its place",
                 commands=(set_property(facts, name, "", force=True),),
@@ -104,14 +105,14 @@ def _check_values(facts: Facts) -> Iterator[RuleResult]:
         elif expected:
             yield Problem(
                 subject=name,
-                message=f"not a valid value: {value}; Pacemaker uses its default",
+                said=f"not a valid value: {value}; Pacemaker uses its default",
                 chain=f"{name}={value}; expected {expected}",
                 yaml=f"properties: {name}: {expected}",
                 commands=(set_property(facts, name, ""),),
             )
 
 
-def _check_names(facts: Facts) -> Iterator[RuleResult]:
+def _check_names(facts: Facts) -> Iterator[Problem]:
     cib = required_cib(facts)
     for field, names, known, command in (
         ("properties", cib.properties, PROPERTIES, "pcs property set --force"),
@@ -121,7 +122,7 @@ def _check_names(facts: Facts) -> Iterator[RuleResult]:
             for meant in difflib.get_close_matches(name.lower().replace("_", "-"), known, n=1, cutoff=LIKENESS):
                 yield Problem(
                     subject=name,
-                    message=f"Pacemaker does not know this name, and ignores it (did you mean {meant}?)",
+                    said=f"Pacemaker does not know this name, and ignores it (did you mean {meant}?)",
                     chain=f"{name}={names[name]}",
                     yaml=f"{field}: {meant} in its place",
                     commands=(f"{command} {name}=",),

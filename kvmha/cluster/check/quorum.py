@@ -12,9 +12,7 @@ from kvmha.cluster.check.rule import (
     NOTE,
     RING,
     WARNING,
-    Problem,
     Rule,
-    RuleResult,
     find_unknown_nodes,
     in_area,
     known_nodes,
@@ -24,6 +22,7 @@ from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.ring import Quorum
 from kvmha.policy.quorum.votes import keeps_tie_breaker
 from kvmha.policy.values.formats import format_count
+from kvmha.problem import FAILOVER, Problem
 from kvmha.remedy import advise, advise_step
 
 
@@ -40,23 +39,23 @@ def _device_steps(options: str) -> tuple[str, ...]:
     return advise_while_stopped(f"pcs quorum device update {options}")
 
 
-def _check_quorum_provider(facts: Facts) -> Iterator[RuleResult]:
+def _check_quorum_provider(facts: Facts) -> Iterator[Problem]:
     provider = _quorum(facts).provider
     if provider != "corosync_votequorum":
         yield Problem(
             subject="quorum",
-            message="corosync counts no votes: after a split every partition keeps running",
+            said="corosync counts no votes: after a split every partition keeps running",
             chain=f'provider "{provider}"; expected corosync_votequorum',
             by_hand=("write quorum { provider: corosync_votequorum } into corosync.conf on every node",),
         )
 
 
-def _check_two_node_missing(facts: Facts) -> Iterator[RuleResult]:
+def _check_two_node_missing(facts: Facts) -> Iterator[Problem]:
     quorum = _quorum(facts)
     if len(required_ring(facts).nodes) == 2 and not quorum.two_node and quorum.device is None:
         yield Problem(
             subject="quorum",
-            message="two_node not set: if one of the two nodes is lost, the other has no quorum, and no guest is "
+            said="two_node not set: if one of the two nodes is lost, the other has no quorum, and no guest is "
             "recovered",
             chain="2 votes expected, quorum 2; 1 node left has 1",
             yaml=f"two nodes without quorum.device are rendered with two_node; {ONLY_NEW}",
@@ -64,23 +63,23 @@ def _check_two_node_missing(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_two_node_on_more(facts: Facts) -> Iterator[RuleResult]:
+def _check_two_node_on_more(facts: Facts) -> Iterator[Problem]:
     nodes = len(required_ring(facts).nodes)
     if _quorum(facts).two_node and nodes != 2:
         yield Problem(
             subject="quorum",
-            message=f"two_node is for 2 nodes, not {nodes}: a single node would have quorum",
+            said=f"two_node is for 2 nodes, not {nodes}: a single node would have quorum",
             chain=f"two_node 1, {nodes} nodes",
             by_hand=_remove_option_steps("two_node"),
         )
 
 
-def _check_wait_for_all_off(facts: Facts) -> Iterator[RuleResult]:
+def _check_wait_for_all_off(facts: Facts) -> Iterator[Problem]:
     quorum = _quorum(facts)
     if quorum.two_node and not quorum.waits and quorum.device is None:
         yield Problem(
             subject="quorum",
-            message="a node that boots without a network fences its healthy peer, and the nodes then fence each other "
+            said="a node that boots without a network fences its healthy peer, and the nodes then fence each other "
             "in turn",
             chain="two_node 1, wait_for_all 0",
             yaml="quorum: {wait_for_all: yes}",
@@ -88,18 +87,18 @@ def _check_wait_for_all_off(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_two_node_and_device(facts: Facts) -> Iterator[RuleResult]:
+def _check_two_node_and_device(facts: Facts) -> Iterator[Problem]:
     quorum = _quorum(facts)
     if quorum.two_node and quorum.device is not None:
         yield Problem(
             subject="quorum",
-            message="two_node and a quorum device exclude each other: corosync does not start",
+            said="two_node and a quorum device exclude each other: corosync does not start",
             chain=f"two_node 1, device {quorum.device.host}",
             by_hand=_remove_option_steps("two_node"),
         )
 
 
-def _check_device_options(facts: Facts) -> Iterator[RuleResult]:
+def _check_device_options(facts: Facts) -> Iterator[Problem]:
     quorum = _quorum(facts)
     if quorum.device is None:
         return
@@ -109,18 +108,18 @@ def _check_device_options(facts: Facts) -> Iterator[RuleResult]:
         if getattr(quorum, name) and (name != "auto_tie_breaker" or is_left):
             yield Problem(
                 subject="quorum",
-                message=f"{name} and a quorum device exclude each other: corosync does not start",
+                said=f"{name} and a quorum device exclude each other: corosync does not start",
                 chain=f"{name} 1, device {quorum.device.host}",
                 by_hand=_remove_option_steps(name),
             )
 
 
-def _check_last_man_standing(facts: Facts) -> Iterator[RuleResult]:
+def _check_last_man_standing(facts: Facts) -> Iterator[Problem]:
     quorum = _quorum(facts)
     if quorum.last_man_standing and not quorum.waits:
         yield Problem(
             subject="quorum",
-            message="fewer votes are expected with each node that leaves: after a cold start two halves can both have "
+            said="fewer votes are expected with each node that leaves: after a cold start two halves can both have "
             "quorum",
             chain="last_man_standing 1, wait_for_all 0",
             yaml="quorum: {wait_for_all: yes}",
@@ -128,7 +127,7 @@ def _check_last_man_standing(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_expected_votes(facts: Facts) -> Iterator[RuleResult]:
+def _check_expected_votes(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     quorum = _quorum(facts)
     if quorum.expected_votes is None or not ring.nodes:
@@ -138,38 +137,38 @@ def _check_expected_votes(facts: Facts) -> Iterator[RuleResult]:
     if quorum.expected_votes < votes:
         yield Problem(
             subject="quorum",
-            message="fewer votes expected than there are: two partitions can both have quorum",
+            said="fewer votes expected than there are: two partitions can both have quorum",
             chain=f"expected_votes {quorum.expected_votes}; the nodes and the device have {votes}",
             by_hand=("take expected_votes out of corosync.conf on every node, then corosync-cfgtool -R",),
         )
 
 
-def _check_votes_differ(facts: Facts) -> Iterator[RuleResult]:
+def _check_votes_differ(facts: Facts) -> Iterator[Problem]:
     wanted = required_ring(facts).expected_votes
     yield from find_unknown_nodes(facts, "expected_votes")
     for node in known_nodes(facts, "expected_votes"):
         if node.expected_votes != wanted:
             yield Problem(
                 subject=node.node,
-                message="corosync's expected votes differ from corosync.conf, until corosync is restarted",
+                said="corosync's expected votes differ from corosync.conf, until corosync is restarted",
                 chain=f"corosync expects {node.expected_votes} votes; the file has {wanted}",
                 by_hand=(advise_step(f"corosync-quorumtool -e {wanted}", node=node.node),),
             )
 
 
-def _check_device_sync_timeout(facts: Facts) -> Iterator[RuleResult]:
+def _check_device_sync_timeout(facts: Facts) -> Iterator[Problem]:
     device = _quorum(facts).device
     if device is not None and device.times.sync_timeout <= device.times.forgotten_ms:
         yield Problem(
             subject="quorum device",
-            message="corosync stops waiting before the device can vote: the survivor of a pair has no quorum",
+            said="corosync stops waiting before the device can vote: the survivor of a pair has no quorum",
             chain=f"{device.times.chain}; sync_timeout {device.times.sync_timeout} ms",
             yaml="quorum: device: {sync_timeout: 30000}",
             by_hand=_device_steps("sync_timeout=30000"),
         )
 
 
-def _check_device_slow(facts: Facts) -> Iterator[RuleResult]:
+def _check_device_slow(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     device = _quorum(facts).device
     if device is None or device.algorithm != "ffsplit":
@@ -178,26 +177,26 @@ def _check_device_slow(facts: Facts) -> Iterator[RuleResult]:
         wanted = max(int(ring.totem.lost_ms / 1.2), 1000)
         yield Problem(
             subject="quorum device",
-            message=f"delays a failover by up to {(device.times.forgotten_ms - ring.totem.lost_ms) / 1000:g} s",
+            said=f"delays a failover by up to {(device.times.forgotten_ms - ring.totem.lost_ms) / 1000:g} s",
             chain=f"{ring.totem.lost_chain}; {device.times.chain}",
             yaml=f"quorum: device: {{timeout: {wanted}}}",
             by_hand=_device_steps(f"timeout={wanted}"),
         )
 
 
-def _check_device_poll(facts: Facts) -> Iterator[RuleResult]:
+def _check_device_poll(facts: Facts) -> Iterator[Problem]:
     device = _quorum(facts).device
     if device is not None and device.times.timeout < 1000:
         yield Problem(
             subject="quorum device",
-            message="timeout too short: the nodes disconnect from qnetd at a slight delay of the network",
+            said="timeout too short: the nodes disconnect from qnetd at a slight delay of the network",
             chain=f"timeout {device.times.timeout} ms; heartbeat {device.times.heartbeat} ms; at least 1000 ms",
             yaml="quorum: device: {timeout: 3000}",
             by_hand=_device_steps("timeout=3000"),
         )
 
 
-def _check_device_inside(facts: Facts) -> Iterator[RuleResult]:
+def _check_device_inside(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     device = _quorum(facts).device
     if device is None:
@@ -206,7 +205,7 @@ def _check_device_inside(facts: Facts) -> Iterator[RuleResult]:
         if device.host and (device.host == node.name or device.host in (address for _, address in node.addresses)):
             yield Problem(
                 subject="quorum device",
-                message=f"runs on node {node.name}: if that node is lost, the device cannot vote",
+                said=f"runs on node {node.name}: if that node is lost, the device cannot vote",
                 chain=f"host {device.host} is an address of {node.name}",
                 yaml="quorum: device: {host: a third machine}",
                 by_hand=(
@@ -218,19 +217,19 @@ def _check_device_inside(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_device_tls(facts: Facts) -> Iterator[RuleResult]:
+def _check_device_tls(facts: Facts) -> Iterator[Problem]:
     device = _quorum(facts).device
     if device is not None and device.tls == "off":
         yield Problem(
             subject="quorum device",
-            message="not encrypted: anyone between the nodes and qnetd can forge the device's votes",
+            said="not encrypted: anyone between the nodes and qnetd can forge the device's votes",
             chain="tls off",
             yaml="quorum: device: {tls: required}",
             by_hand=_device_steps("model tls=required --force"),
         )
 
 
-def _check_device_votes(facts: Facts) -> Iterator[RuleResult]:
+def _check_device_votes(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     device = _quorum(facts).device
     if device is None or device.votes is None:
@@ -241,7 +240,7 @@ def _check_device_votes(facts: Facts) -> Iterator[RuleResult]:
     if device.votes != wanted or (device.algorithm == "ffsplit" and not has_votes):
         yield Problem(
             subject="quorum device",
-            message=f"with {device.algorithm} and {len(ring.nodes)} nodes the device must have "
+            said=f"with {device.algorithm} and {len(ring.nodes)} nodes the device must have "
             f"{format_count(wanted, 'vote')}",
             chain=f"algorithm {device.algorithm}, votes {device.votes if has_votes else 'not set'}",
             yaml=f"the templates set the votes; {ONLY_NEW}",
@@ -249,35 +248,35 @@ def _check_device_votes(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_device_algorithm(facts: Facts) -> Iterator[RuleResult]:
+def _check_device_algorithm(facts: Facts) -> Iterator[Problem]:
     ring = required_ring(facts)
     device = _quorum(facts).device
     if device is not None and device.algorithm not in ("ffsplit", "lms"):
         yield Problem(
             subject="quorum device",
-            message=f"the algorithm {device.algorithm} is only for developers of qnetd (corosync-qdevice(8))",
+            said=f"the algorithm {device.algorithm} is only for developers of qnetd (corosync-qdevice(8))",
             chain=f"algorithm {device.algorithm}; ffsplit or lms, {len(ring.nodes)} nodes",
             yaml="quorum: device: {algorithm: ffsplit}",
             by_hand=_device_steps("model algorithm=ffsplit"),
         )
 
 
-def _check_no_quorum_ignore(facts: Facts) -> Iterator[RuleResult]:
+def _check_no_quorum_ignore(facts: Facts) -> Iterator[Problem]:
     if facts.property_("no-quorum-policy") == "ignore":
         yield Problem(
             subject="no-quorum-policy",
-            message="a partition without quorum starts guests that may also run in the other partition",
+            said="a partition without quorum starts guests that may also run in the other partition",
             chain=f"no-quorum-policy=ignore, {len(facts.node_names)} nodes",
             yaml="properties: leave no-quorum-policy out; the templates set freeze",
             commands=(set_property(facts, "no-quorum-policy", "freeze"),),
         )
 
 
-def _check_no_quorum_stop(facts: Facts) -> Iterator[RuleResult]:
+def _check_no_quorum_stop(facts: Facts) -> Iterator[Problem]:
     if facts.property_("no-quorum-policy", "stop") == "stop" and len(facts.node_names) > 2:
         yield Problem(
             subject="no-quorum-policy",
-            message="if a broken switch separates all nodes, every node shuts down all its guests",
+            said="if a broken switch separates all nodes, every node shuts down all its guests",
             chain="no-quorum-policy=stop (the default)",
             yaml="properties: leave no-quorum-policy out; the templates set freeze",
             commands=(set_property(facts, "no-quorum-policy", "freeze"),),
@@ -289,6 +288,7 @@ RULES = in_area(
     Rule(
         id="quorum-provider",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(RING,),
         find=_check_quorum_provider,
         looks_at="quorum.provider.",
@@ -297,6 +297,7 @@ RULES = in_area(
     Rule(
         id="two-node-missing",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(RING,),
         find=_check_two_node_missing,
         looks_at="two_node, with two nodes and no quorum device.",
@@ -361,6 +362,7 @@ RULES = in_area(
     Rule(
         id="device-sync-timeout",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(RING,),
         find=_check_device_sync_timeout,
         looks_at="sync_timeout of the quorum device against the time until qnetd drops a silent node.",
@@ -385,6 +387,7 @@ RULES = in_area(
     Rule(
         id="device-inside",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(RING,),
         find=_check_device_inside,
         looks_at="That the quorum device is on none of the nodes.",
@@ -401,6 +404,7 @@ RULES = in_area(
     Rule(
         id="device-votes",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(RING,),
         find=_check_device_votes,
         looks_at="The votes of the quorum device against its algorithm.",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.rule import CIB, RING, WARNING, Problem, Rule, RuleResult, in_area
+from kvmha.cluster.check.rule import CIB, RING, WARNING, Rule, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.policy import timing
@@ -12,6 +12,7 @@ from kvmha.policy.cluster.cluster_snapshot import NodeFenceDevice
 from kvmha.policy.fencing import fencing_levels
 from kvmha.policy.fencing.power_agents import SBD_AGENTS
 from kvmha.policy.timing import TimeRange
+from kvmha.problem import Problem
 
 
 def predict_recovery(facts: Facts, node: str, *, with_later_levels: bool = True) -> timing.Recovery | None:
@@ -78,7 +79,7 @@ def _describe_time(device: NodeFenceDevice) -> str:
     return f"{device.name}: {waits}{round(device.usual_s, 1):g} to {round(device.most_s, 1):g} s"
 
 
-def _check_recovery_limit(facts: Facts) -> Iterator[RuleResult]:
+def _check_recovery_limit(facts: Facts) -> Iterator[Problem]:
     for node in facts.node_names:
         recovery = predict_recovery(facts, node)
         if recovery:
@@ -89,7 +90,7 @@ def _check_recovery_limit(facts: Facts) -> Iterator[RuleResult]:
                 verb = "answers" if guest.answers else "is started"
                 yield Problem(
                     subject=guest.guest,
-                    message=f"after the loss of {node} the guest {verb} after {end.least_s:.1f} s at best "
+                    said=f"after the loss of {node} the guest {verb} after {end.least_s:.1f} s at best "
                     "(recovery_limit: "
                     f"{guest.limit_s:g} s)",
                     chain=f"{recovery.chain}; started {guest.started}"

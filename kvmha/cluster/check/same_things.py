@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, Problem, Rule, RuleResult, find_unknown_nodes, in_area
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, Rule, find_unknown_nodes, in_area
 from kvmha.cluster.facts import Facts, written_disks
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy.disks import disk_places
 from kvmha.policy.networks import cut_networks
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import FAILOVER, Problem
 from kvmha.remedy import advise, advise_step
 
 
-def _check_local_disk(facts: Facts) -> Iterator[RuleResult]:
+def _check_local_disk(facts: Facts) -> Iterator[Problem]:
     yield from find_unknown_nodes(facts, "definitions")
     for guest in facts.guests:
         allowed = facts.allowed_nodes(guest.id)
@@ -36,7 +37,7 @@ def _describe_local_disk(facts: Facts, guest: GuestFacts, path: str, others: lis
     forget = disk_places.forget_command(written_disks.find_key(facts, guest.resource))
     return Problem(
         subject=guest.id,
-        message=f"{path} is not one disk for all of its nodes: {harm}",
+        said=f"{path} is not one disk for all of its nodes: {harm}",
         by_hand=(
             "mount the shared storage where it is missing; or move the disk into a pool ("
             + advise(f"kvmha disk move {guest.id} DISK POOL", blanks=["DISK", "POOL"])
@@ -52,7 +53,7 @@ def _describe_local_disk(facts: Facts, guest: GuestFacts, path: str, others: lis
     )
 
 
-def _check_network_cut(facts: Facts) -> Iterator[RuleResult]:
+def _check_network_cut(facts: Facts) -> Iterator[Problem]:
     for node, report in sorted(facts.cut_networks.items()):
         for name, reason in sorted(report.reasons.items()):
             guest = cut_networks.parse_ports_name(name)
@@ -62,13 +63,13 @@ def _check_network_cut(facts: Facts) -> Iterator[RuleResult]:
                 remedy = advise(f"kvmha guest restart {guest}", condition=condition)
             yield Problem(
                 subject=node,
-                message=cut_networks.describe_cut(name, reason),
+                said=cut_networks.describe_cut(name, reason),
                 chain=name if guest else f"the network {name}",
                 by_hand=(remedy,),
             )
 
 
-def _check_secret_differs(facts: Facts) -> Iterator[RuleResult]:
+def _check_secret_differs(facts: Facts) -> Iterator[Problem]:
     yield from find_unknown_nodes(facts, "definitions")
     for guest in facts.guests:
         seen = facts.definitions_of(guest.resource)
@@ -81,7 +82,7 @@ def _check_secret_differs(facts: Facts) -> Iterator[RuleResult]:
                 groups = ", another on ".join(format_list(each) for each in by_digest.values())
                 yield Problem(
                     subject=guest.id,
-                    message=f"its secret {label} has one value on {groups}: with a wrong one it does not start",
+                    said=f"its secret {label} has one value on {groups}: with a wrong one it does not start",
                     chain="digests of the values in /etc/libvirt/secrets",
                     by_hand=(
                         advise_step(
@@ -98,6 +99,7 @@ RULES = in_area(
     Rule(
         id="local-disk",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB, NODES),
         find=_check_local_disk,
         looks_at="What each written disk lies on, on each node that may run its guest: shared storage, a file system "
@@ -115,6 +117,7 @@ RULES = in_area(
     Rule(
         id="secret-differs",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB, NODES),
         find=_check_secret_differs,
         looks_at="The values of libvirt's secrets that guests name, by digests that are keyed with corosync's key.",

@@ -13,14 +13,12 @@ from kvmha.cluster.check.rule import (
     NOTE,
     RING,
     WARNING,
-    Problem,
     Rule,
-    RuleResult,
-    Unknown,
     find_unknown_nodes,
     for_each,
     in_area,
     known_nodes,
+    not_known,
     required_cib,
     required_ring,
 )
@@ -32,6 +30,7 @@ from kvmha.policy import timing
 from kvmha.policy.fencing.fencing_levels import WATCHDOG
 from kvmha.policy.fencing.power_agents import SBD_AGENTS
 from kvmha.policy.values.formats import format_exact_seconds
+from kvmha.problem import FAILOVER, Problem
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.fencing.sbd import node_name
 from kvmha.tools.pacemaker.cib.properties import version_of
@@ -43,12 +42,12 @@ SOFTDOG = ("softdog", "Software Watchdog")
 SETTINGS_FILES = "/etc/default/sbd or /etc/sysconfig/sbd"
 
 
-def _used_sbd(facts: Facts) -> Iterator[Sbd | Unknown]:
-    """Yield sbd's settings if it is used, or the Unknown if they are not known; nothing if it is not used."""
+def _used_sbd(facts: Facts) -> Iterator[Sbd | Problem]:
+    """Yield sbd's settings if it is used, or the problem if they are not known; nothing if it is not used."""
     if facts.sbd is not None:
         yield facts.sbd
     elif facts.uses_sbd:
-        yield Unknown(subject="sbd", message=f"settings are only on the nodes, in {SETTINGS_FILES}")
+        yield not_known("sbd", f"settings are only on the nodes, in {SETTINGS_FILES}")
 
 
 def _advise_watchdog_timeout(facts: Facts, sbd: Sbd) -> str:
@@ -62,11 +61,11 @@ def _longest_delay(facts: Facts) -> float:
 
 
 @for_each(_used_sbd)
-def _check_sbd_msgwait(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+def _check_sbd_msgwait(facts: Facts, sbd: Sbd) -> Iterator[Problem]:
     if not sbd.is_diskless and sbd.msgwait_s < 2 * sbd.watchdog_s:
         yield Problem(
             subject="sbd",
-            message="msgwait too short: a node may count as fenced before its watchdog has reset it",
+            said="msgwait too short: a node may count as fenced before its watchdog has reset it",
             chain=f"msgwait {format_exact_seconds(sbd.msgwait_s)} < 2 x watchdog timeout "
             f"{format_exact_seconds(sbd.watchdog_s)}",
             yaml="sbd: leave msgwait out, so that it follows watchdog_timeout",
@@ -81,7 +80,7 @@ def _check_sbd_msgwait(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
 
 
 @for_each(_used_sbd)
-def _check_sbd_stonith_timeout(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+def _check_sbd_stonith_timeout(facts: Facts, sbd: Sbd) -> Iterator[Problem]:
     if sbd.is_diskless:
         return
     limit = facts.seconds("stonith-timeout", timing.STONITH_TIMEOUT_S)
@@ -91,7 +90,7 @@ def _check_sbd_stonith_timeout(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
         more = f" + pcmk_delay_max {delay:g}" if delay else ""
         yield Problem(
             subject="stonith-timeout",
-            message="too short: fencing times out before the node has read the message on the disk",
+            said="too short: fencing times out before the node has read the message on the disk",
             chain=f"{STONITH_FACTOR:g} x (msgwait {sbd.msgwait_s:g}{more}) = {least:g} s > {limit:g} s",
             yaml=f"properties: {{stonith-timeout: {math.ceil(least)}s}}",
             commands=(set_property(facts, "stonith-timeout", f"{math.ceil(least)}s"),),
@@ -99,13 +98,12 @@ def _check_sbd_stonith_timeout(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
 
 
 @for_each(_used_sbd)
-def _check_sbd_watchdog_wait(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+def _check_sbd_watchdog_wait(facts: Facts, sbd: Sbd) -> Iterator[Problem]:
     wait = facts.watchdog_wait_s
     if sbd.is_diskless and 0 < wait < 2 * sbd.watchdog_s:
         yield Problem(
             subject="stonith-watchdog-timeout",
-            message="too short: a node may count as fenced before its watchdog has reset it, and its guests start "
-            "twice",
+            said="too short: a node may count as fenced before its watchdog has reset it, and its guests start twice",
             chain=f"stonith-watchdog-timeout {wait:g} s < 2 x SBD_WATCHDOG_TIMEOUT {sbd.watchdog_s:g} s",
             yaml="sbd: leave stonith_watchdog_timeout out, so that it follows watchdog_timeout",
             by_hand=(_advise_watchdog_timeout(facts, sbd),),
@@ -123,7 +121,7 @@ def _watchdog_levels(facts: Facts) -> Iterator[tuple[str, dict[str, float]]]:
             earlier.update(names)
 
 
-def _check_sbd_watchdog_turn(facts: Facts) -> Iterator[RuleResult]:
+def _check_sbd_watchdog_turn(facts: Facts) -> Iterator[Problem]:
     limit = timing.WATCHDOG_TURN_FACTOR * facts.seconds("stonith-timeout", timing.STONITH_TIMEOUT_S)
     for level, limits in _watchdog_levels(facts):
         terms = " + ".join(f"{name} {seconds:g}" for name, seconds in limits.items())
@@ -131,7 +129,7 @@ def _check_sbd_watchdog_turn(facts: Facts) -> Iterator[RuleResult]:
         if least > limit:
             yield Problem(
                 subject=level,
-                message="the watchdog resets the node, but Pacemaker ignores the reset if the devices of earlier "
+                said="the watchdog resets the node, but Pacemaker ignores the reset if the devices of earlier "
                 "levels take too long to fail: the guests stay down",
                 chain=f"{terms} = {least:g} s > {timing.WATCHDOG_TURN_FACTOR:g} x stonith-timeout = {limit:g} s",
                 yaml=f"properties: {{stonith-timeout: {math.ceil(least)}s}}, and pcmk_reboot_timeout for each device",
@@ -139,7 +137,7 @@ def _check_sbd_watchdog_turn(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_sbd_watchdog_reserve(facts: Facts) -> Iterator[RuleResult]:
+def _check_sbd_watchdog_reserve(facts: Facts) -> Iterator[Problem]:
     """Check a live cluster only: a description does not say which Pacemaker its nodes have."""
     version = version_of(required_cib(facts).properties)
     if not version or version >= timing.WATCHDOG_COUNTED_SINCE:
@@ -152,7 +150,7 @@ def _check_sbd_watchdog_reserve(facts: Facts) -> Iterator[RuleResult]:
             timeout_s = math.ceil(wait / share / len(limits))
             yield Problem(
                 subject=level,
-                message="if the devices of earlier levels use up their timeouts, fencing times out before the wait for "
+                said="if the devices of earlier levels use up their timeouts, fencing times out before the wait for "
                 "the watchdog ends: the guests stay down",
                 chain=f"stonith-watchdog-timeout {wait:g} s > {share:g} x "
                 f"({' + '.join(f'{name} {limit:g}' for name, limit in limits.items())}) = {reserve:g} s",
@@ -162,11 +160,11 @@ def _check_sbd_watchdog_reserve(facts: Facts) -> Iterator[RuleResult]:
 
 
 @for_each(_used_sbd)
-def _check_sbd_watchdog_unset(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+def _check_sbd_watchdog_unset(facts: Facts, sbd: Sbd) -> Iterator[Problem]:
     if sbd.is_diskless and not facts.watchdog_wait_s:
         yield Problem(
             subject="stonith-watchdog-timeout",
-            message="not set: sbd resets a node that lost quorum, but Pacemaker does not count the node as fenced, "
+            said="not set: sbd resets a node that lost quorum, but Pacemaker does not count the node as fenced, "
             "and the guests stay down",
             chain="no SBD_DEVICE; stonith-watchdog-timeout 0",
             yaml="sbd: {stonith_watchdog_timeout: twice watchdog_timeout}",
@@ -174,13 +172,13 @@ def _check_sbd_watchdog_unset(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
         )
 
 
-def _check_watchdog_without_sbd(facts: Facts) -> Iterator[RuleResult]:
+def _check_watchdog_without_sbd(facts: Facts) -> Iterator[Problem]:
     wait = facts.watchdog_wait_s
     has_watchdog = facts.property_("have-watchdog")
     if wait and has_watchdog == "false":
         yield Problem(
             subject="stonith-watchdog-timeout",
-            message="set, but sbd does not run: a lost node counts as fenced after that time, although nothing resets "
+            said="set, but sbd does not run: a lost node counts as fenced after that time, although nothing resets "
             "the node",
             chain=f"stonith-watchdog-timeout {wait:g} s; have-watchdog=false",
             yaml="sbd: the section that sets sbd up",
@@ -189,29 +187,29 @@ def _check_watchdog_without_sbd(facts: Facts) -> Iterator[RuleResult]:
 
 
 @for_each(_used_sbd)
-def _check_sbd_diskless_pair(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+def _check_sbd_diskless_pair(facts: Facts, sbd: Sbd) -> Iterator[Problem]:
     if sbd.is_diskless and facts.is_pair:
         yield Problem(
             subject="sbd",
-            message="without a disk sbd acts only on the loss of quorum, which two nodes with two_node never lose",
+            said="without a disk sbd acts only on the loss of quorum, which two nodes with two_node never lose",
             chain="2 nodes, no quorum device, no SBD_DEVICE",
             yaml="quorum: {device: ...}, or sbd: {devices: [...]}",
             by_hand=(advise("pcs quorum device add model net host=HOST algorithm=ffsplit", blanks=["host=HOST"]),),
         )
 
 
-def _check_sbd_device_sync(facts: Facts) -> Iterator[RuleResult]:
+def _check_sbd_device_sync(facts: Facts) -> Iterator[Problem]:
     device = required_ring(facts).quorum.device
     if device is None:
         return
     sync_s = device.times.sync_timeout / 1000
     for sbd in _used_sbd(facts):
-        if isinstance(sbd, Unknown):
+        if isinstance(sbd, Problem):
             yield sbd
         elif sync_s > sbd.watchdog_s:
             yield Problem(
                 subject="sbd",
-                message="the watchdog timeout ends before the quorum device votes: sbd resets healthy nodes",
+                said="the watchdog timeout ends before the quorum device votes: sbd resets healthy nodes",
                 chain=f"quorum device sync_timeout {sync_s:g} s > watchdog timeout {sbd.watchdog_s:g} s",
                 yaml=f"sbd: {{watchdog_timeout: {int(sync_s) + 5}}}",
                 by_hand=(advise(f"pcs stonith sbd enable SBD_WATCHDOG_TIMEOUT={int(sync_s) + 5}"),),
@@ -219,7 +217,7 @@ def _check_sbd_device_sync(facts: Facts) -> Iterator[RuleResult]:
 
 
 @for_each(_used_sbd)
-def _check_sbd_delay_start(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+def _check_sbd_delay_start(facts: Facts, sbd: Sbd) -> Iterator[Problem]:
     if sbd.is_diskless or sbd.delay_start_s is None:
         return
     lost = required_ring(facts).totem.lost_ms / 1000.0
@@ -228,7 +226,7 @@ def _check_sbd_delay_start(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
     if sbd.delay_start_s < least and facts.is_pair:
         yield Problem(
             subject="sbd",
-            message="a node is back from its reset before its fencing is over, and is fenced again",
+            said="a node is back from its reset before its fencing is over, and is fenced again",
             chain=f"SBD_DELAY_START {sbd.delay_start_s:g} s < token + consensus {lost:g} + delay {delay:g} + "
             f"msgwait {sbd.msgwait_s:g} = {least:g} s",
             yaml="sbd: {delay_start: yes}",
@@ -237,7 +235,7 @@ def _check_sbd_delay_start(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
 
 
 @for_each(_used_sbd)
-def _check_sbd_start_limit(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+def _check_sbd_start_limit(facts: Facts, sbd: Sbd) -> Iterator[Problem]:
     if sbd.delay_start_s is None:
         return
     yield from find_unknown_nodes(facts, "units")
@@ -247,7 +245,7 @@ def _check_sbd_start_limit(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
         if limit is not None and limit <= sbd.delay_start_s:
             yield Problem(
                 subject=node.node,
-                message="the start of sbd times out during SBD_DELAY_START, and systemd starts neither corosync "
+                said="the start of sbd times out during SBD_DELAY_START, and systemd starts neither corosync "
                 "nor Pacemaker",
                 chain=f"TimeoutStartSec {limit:g} s <= SBD_DELAY_START {sbd.delay_start_s:g} s",
                 yaml="the templates write the drop-in; " + SETUP,
@@ -261,7 +259,7 @@ def _check_sbd_start_limit(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
             )
 
 
-def _check_sbd_softdog(facts: Facts) -> Iterator[RuleResult]:
+def _check_sbd_softdog(facts: Facts) -> Iterator[Problem]:
     if not facts.uses_sbd:
         return
     yield from find_unknown_nodes(facts, "has_watchdog")
@@ -269,13 +267,13 @@ def _check_sbd_softdog(facts: Facts) -> Iterator[RuleResult]:
         if node.watchdog and node.watchdog.identity in SOFTDOG:
             yield Problem(
                 subject=node.node,
-                message="software watchdog: if the kernel hangs, nothing resets the node",
+                said="software watchdog: if the kernel hangs, nothing resets the node",
                 chain=f"{node.watchdog.device}: {node.watchdog.identity}",
                 yaml="sbd: {module: the hardware's driver, such as iTCO_wdt or sp5100_tco}",
             )
 
 
-def _check_sbd_no_watchdog(facts: Facts) -> Iterator[RuleResult]:
+def _check_sbd_no_watchdog(facts: Facts) -> Iterator[Problem]:
     if not facts.uses_sbd:
         return
     yield from find_unknown_nodes(facts, "has_watchdog")
@@ -283,14 +281,14 @@ def _check_sbd_no_watchdog(facts: Facts) -> Iterator[RuleResult]:
         if not node.has_watchdog:
             yield Problem(
                 subject=node.node,
-                message="no watchdog: sbd does not start, and nothing resets the node",
+                said="no watchdog: sbd does not start, and nothing resets the node",
                 chain="no /dev/watchdog",
                 yaml="sbd: {module: softdog}, if the hardware has none",
                 by_hand=(advise_step("modprobe softdog", "and /etc/modules-load.d/watchdog.conf", node=node.node),),
             )
 
 
-def _check_sbd_differs(facts: Facts) -> Iterator[RuleResult]:
+def _check_sbd_differs(facts: Facts) -> Iterator[Problem]:
     if not facts.uses_sbd:
         return
     yield from find_unknown_nodes(facts, "sbd")
@@ -298,7 +296,7 @@ def _check_sbd_differs(facts: Facts) -> Iterator[RuleResult]:
     if len({(sbd.devices, sbd.watchdog_s, sbd.msgwait_s) for sbd in by_node.values()}) > 1:
         yield Problem(
             subject="sbd",
-            message="disks or times differ between the nodes: a node may count as fenced too early",
+            said="disks or times differ between the nodes: a node may count as fenced too early",
             chain="; ".join(
                 f"{name}: {len(sbd.devices)} disks, watchdog {sbd.watchdog_s:g} s, msgwait {sbd.msgwait_s:g} s"
                 for name, sbd in sorted(by_node.items())
@@ -308,7 +306,7 @@ def _check_sbd_differs(facts: Facts) -> Iterator[RuleResult]:
         )
 
 
-def _check_sbd_node_name(facts: Facts) -> Iterator[RuleResult]:
+def _check_sbd_node_name(facts: Facts) -> Iterator[Problem]:
     if not facts.uses_sbd:
         return
     yield from find_unknown_nodes(facts, "sbd")
@@ -324,7 +322,7 @@ def _check_sbd_node_name(facts: Facts) -> Iterator[RuleResult]:
             )
             yield Problem(
                 subject=node.node,
-                message=f"sbd has another name for this node than the cluster: {result}",
+                said=f"sbd has another name for this node than the cluster: {result}",
                 chain=f"sbd: {name}; the cluster: {node.node}",
                 yaml=SETUP + ", which writes the name; then drain and reboot one node after the other",
                 by_hand=(f'SBD_OPTS="-n {node.node}"   # in {SETTINGS_FILES}; then drain and reboot {node.node}',),
@@ -332,11 +330,11 @@ def _check_sbd_node_name(facts: Facts) -> Iterator[RuleResult]:
 
 
 @for_each(_used_sbd)
-def _check_sbd_two_disks(facts: Facts, sbd: Sbd) -> Iterator[RuleResult]:
+def _check_sbd_two_disks(facts: Facts, sbd: Sbd) -> Iterator[Problem]:
     if len(sbd.devices) == 2:
         yield Problem(
             subject="sbd",
-            message="2 disks: both must work, so sbd fails more often than with one disk",
+            said="2 disks: both must work, so sbd fails more often than with one disk",
             chain="2 devices; sbd(8): one, or three",
             yaml="sbd: devices: one, or three",
         )
@@ -354,6 +352,7 @@ RULES = in_area(
     Rule(
         id="sbd-stonith-timeout",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_sbd_stonith_timeout,
         looks_at="stonith-timeout against 1.2 times msgwait and the delay.",
@@ -370,6 +369,7 @@ RULES = in_area(
     Rule(
         id="sbd-watchdog-turn",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_sbd_watchdog_turn,
         looks_at="The timeouts of the devices in front of a watchdog against 1.2 times stonith-timeout.",
@@ -378,6 +378,7 @@ RULES = in_area(
     Rule(
         id="sbd-watchdog-reserve",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_sbd_watchdog_reserve,
         looks_at="stonith-watchdog-timeout against a fifth of the time that the devices before the watchdog "
@@ -388,6 +389,7 @@ RULES = in_area(
     Rule(
         id="sbd-watchdog-unset",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_sbd_watchdog_unset,
         looks_at="stonith-watchdog-timeout, without a disk.",
@@ -404,6 +406,7 @@ RULES = in_area(
     Rule(
         id="sbd-diskless-pair",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(RING,),
         find=_check_sbd_diskless_pair,
         looks_at="sbd without a disk on two nodes.",
@@ -412,6 +415,7 @@ RULES = in_area(
     Rule(
         id="sbd-device-sync",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(RING,),
         find=_check_sbd_device_sync,
         looks_at="The watchdog timeout against sync_timeout of the quorum device.",
@@ -444,6 +448,7 @@ RULES = in_area(
     Rule(
         id="sbd-no-watchdog",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(NODES,),
         find=_check_sbd_no_watchdog,
         looks_at="That each node has a watchdog where sbd is used.",
@@ -460,6 +465,7 @@ RULES = in_area(
     Rule(
         id="sbd-node-name",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(NODES,),
         find=_check_sbd_node_name,
         looks_at="The host's name, or -n in SBD_OPTS, against the node's name in the cluster.",

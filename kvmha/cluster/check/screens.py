@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from kvmha.cluster.check.rule import CIB, NODES, WARNING, Problem, Rule, RuleResult, find_unknown_nodes, in_area
+from kvmha.cluster.check.rule import CIB, NODES, WARNING, Rule, find_unknown_nodes, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import KEPT, definition_path
 from kvmha.policy.values.formats import format_list
+from kvmha.problem import PROTECTION, Problem
 from kvmha.remedy import advise, advise_step
 from kvmha.store.blocks import DEFINITIONS
 from kvmha.tools.pacemaker import guest_definitions
 from kvmha.tools.pacemaker.cib import own_properties
 
 
-def _check_open_screen(facts: Facts) -> Iterator[RuleResult]:
+def _check_open_screen(facts: Facts) -> Iterator[Problem]:
     yield from find_unknown_nodes(facts, "definitions")
     for guest in facts.guests:
         path = definition_path(guest.resource.params)
@@ -30,7 +31,7 @@ def _check_open_screen(facts: Facts) -> Iterator[RuleResult]:
         if kinds or any(each.runs_with_open_screen for each in seen):
             yield Problem(
                 subject=guest.id,
-                message="its screen listens without a password: whoever reaches the port can see it, and type",
+                said="its screen listens without a password: whoever reaches the port can see it, and type",
                 chain=f"<graphics> of the type {format_list(kinds)}" if kinds else "it runs with an older definition",
                 by_hand=(change, restart) if kinds else (restart,),
             )
@@ -53,6 +54,7 @@ RULES = in_area(
     Rule(
         id="open-screen",
         severity=WARNING,
+        blocks=(PROTECTION,),
         needs=(CIB, NODES),
         find=_check_open_screen,
         looks_at="VNC and SPICE of each guest, in its definition and as it runs: a port without a password.",

@@ -8,19 +8,7 @@ import math
 from collections.abc import Iterator, Sequence
 
 from kvmha.cluster.check.drbd_configuration import PING_TIMEOUT_DS, TIMEOUT_DS, net_number
-from kvmha.cluster.check.rule import (
-    CIB,
-    NODES,
-    NOTE,
-    RING,
-    WARNING,
-    Problem,
-    Rule,
-    RuleResult,
-    Unknown,
-    in_area,
-    required_ring,
-)
+from kvmha.cluster.check.rule import CIB, NODES, NOTE, RING, WARNING, Rule, in_area, not_known, required_ring
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.cluster.facts.quorum_settings import quorum_settings
@@ -28,6 +16,7 @@ from kvmha.policy.fencing.fencing_levels import ROOM_LOST, predict_course
 from kvmha.policy.networks.network_links import normalize_address
 from kvmha.policy.quorum import PartVerdict
 from kvmha.policy.recovery import server_rooms
+from kvmha.problem import Problem
 from kvmha.remedy import advise_step
 from kvmha.tools.drbd.drbd_conf import DrbdResource
 
@@ -50,7 +39,7 @@ def _list_dispensable(facts: Facts) -> list[str]:
     return [room for room in facts.server_rooms.nodes if _judge_rest(facts, room).part.is_quorate]
 
 
-def _check_votes(facts: Facts) -> Iterator[RuleResult]:
+def _check_votes(facts: Facts) -> Iterator[Problem]:
     rooms = facts.server_rooms
     has_device = required_ring(facts).quorum.device is not None
     for room in rooms.nodes:
@@ -61,7 +50,7 @@ def _check_votes(facts: Facts) -> Iterator[RuleResult]:
         is_device_lost = has_device and rooms.device == room
         yield Problem(
             subject=rooms.describe(room),
-            message=f"{'has the quorum device too, so ' if is_device_lost else ''}its loss takes the quorum from the "
+            said=f"{'has the quorum device too, so ' if is_device_lost else ''}its loss takes the quorum from the "
             "others: no guest is started, and running ones may be stopped",
             chain=f"{' '.join(rest.part.members)} without it: {rest.said[0]}",
             yaml="quorum.device: a host at a third place, without the field room"
@@ -74,7 +63,7 @@ def _can_be_fenced_from_outside(facts: Facts, node: str) -> bool:
     return predict_course(list_levels(facts, node), ROOM_LOST).level is not None
 
 
-def _check_fencing(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing(facts: Facts) -> Iterator[Problem]:
     rooms = facts.server_rooms
     for room in _list_dispensable(facts):
         nodes = [node for node in rooms.nodes[room] if not _can_be_fenced_from_outside(facts, node)]
@@ -82,7 +71,7 @@ def _check_fencing(facts: Facts) -> Iterator[RuleResult]:
         if nodes:
             yield Problem(
                 subject=rooms.describe(room),
-                message="the fence devices are lost with this server room: the other nodes cannot fence its nodes, "
+                said="the fence devices are lost with this server room: the other nodes cannot fence its nodes, "
                 "and start none of their guests until an administrator confirms that those nodes are off",
                 chain=f"{', '.join(nodes)}: fenced by {', '.join(devices) or 'nothing'}",
                 yaml=server_rooms.FENCING_REMEDY,
@@ -113,7 +102,7 @@ def _has_drbd_quorum(replicas: Sequence[str], voters: Sequence[str], lost: Seque
     return with_disk > 0 or (with_disk == 0 and without > 0)
 
 
-def _check_replicas(facts: Facts) -> Iterator[RuleResult]:
+def _check_replicas(facts: Facts) -> Iterator[Problem]:
     rooms = facts.server_rooms
     dispensable = _list_dispensable(facts)
     for resource in facts.drbd or ():
@@ -125,7 +114,7 @@ def _check_replicas(facts: Facts) -> Iterator[RuleResult]:
             if replicas and set(replicas) <= set(nodes):
                 yield Problem(
                     subject=f"DRBD {resource.name}",
-                    message=f"all replicas are in {rooms.describe(room)}: the data are lost with that server room",
+                    said=f"all replicas are in {rooms.describe(room)}: the data are lost with that server room",
                     yaml="nodes of the DRBD resource or its pool: one of each server room",
                 )
             elif (
@@ -135,7 +124,7 @@ def _check_replicas(facts: Facts) -> Iterator[RuleResult]:
             ):
                 yield Problem(
                     subject=f"DRBD {resource.name}",
-                    message=f"without {rooms.describe(room)} the cluster has quorum and DRBD has none: guests cannot "
+                    said=f"without {rooms.describe(room)} the cluster has quorum and DRBD has none: guests cannot "
                     "write",
                     chain=f"quorum majority; {len(left)} of {len(voters)} hosts are left, with {len(kept)} of "
                     f"{len(replicas)} replicas",
@@ -159,7 +148,7 @@ def _measure(facts: Facts) -> dict[tuple[int, str, str], float]:
     return times
 
 
-def _list_unmeasured(facts: Facts) -> Iterator[Unknown]:
+def _list_unmeasured(facts: Facts) -> Iterator[Problem]:
     """Yield the pairs of nodes in different server rooms of which neither has told a round trip."""
     rooms = facts.server_rooms
     measured = {(one, other) for _, one, other in _measure(facts)}
@@ -167,10 +156,10 @@ def _list_unmeasured(facts: Facts) -> Iterator[Unknown]:
     for one, other in itertools.combinations(placed, 2):
         if rooms.of_node(one) != rooms.of_node(other) and (one, other) not in measured:
             message = "round trip not known (run this check on one of them while corosync connects them)"
-            yield Unknown(subject=f"{one} and {other}", message=message)
+            yield not_known(f"{one} and {other}", message)
 
 
-def _check_corosync_times(facts: Facts) -> Iterator[RuleResult]:
+def _check_corosync_times(facts: Facts) -> Iterator[Problem]:
     yield from _list_unmeasured(facts)
     totem = required_ring(facts).totem
     times = _measure(facts)
@@ -188,7 +177,7 @@ def _check_corosync_times(facts: Facts) -> Iterator[RuleResult]:
             token = max(math.ceil(MARGIN * ms * 5 / 100) * 100, totem.token)
             yield Problem(
                 subject=f"link {link.number}",
-                message="the round trip between the server rooms is too long for corosync's times: under load the "
+                said="the round trip between the server rooms is too long for corosync's times: under load the "
                 "link counts as down, or a healthy node is fenced",
                 chain=f"{one} to {other} {ms:.1f} ms x {MARGIN} = {MARGIN * ms:.0f} ms > {'; '.join(short)}",
                 yaml=f"timing: {{token: {token}}}, without consensus and knet's times, so that they follow it",
@@ -214,7 +203,7 @@ def _find_drbd_trip(facts: Facts, resource: DrbdResource) -> tuple[float, str]:
     return max(own) if own else min(by_link.values(), default=(0.0, ""))
 
 
-def _check_drbd_times(facts: Facts) -> Iterator[RuleResult]:
+def _check_drbd_times(facts: Facts) -> Iterator[Problem]:
     yield from _list_unmeasured(facts) if facts.drbd else ()
     for resource in facts.drbd or ():
         ms, where = _find_drbd_trip(facts, resource)
@@ -224,7 +213,7 @@ def _check_drbd_times(facts: Facts) -> Iterator[RuleResult]:
             if limit_ms < MARGIN * ms:
                 yield Problem(
                     subject=f"DRBD {resource.name}",
-                    message=f"{option} too short for the round trip between the server rooms: under load a healthy "
+                    said=f"{option} too short for the round trip between the server rooms: under load a healthy "
                     "peer counts as lost",
                     chain=f"{where} x {MARGIN} = {MARGIN * ms:.0f} ms > {option} {limit_ms} ms",
                     yaml=f"replication: {{{option.replace('-', '_')}: {wanted}}}",
@@ -232,7 +221,7 @@ def _check_drbd_times(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-def _check_writes(facts: Facts, *, least_ms: float, below_ms: float) -> Iterator[RuleResult]:
+def _check_writes(facts: Facts, *, least_ms: float, below_ms: float) -> Iterator[Problem]:
     yield from _list_unmeasured(facts) if facts.drbd else ()
     for resource in facts.drbd or ():
         (ms, where) = _find_drbd_trip(facts, resource)
@@ -240,7 +229,7 @@ def _check_writes(facts: Facts, *, least_ms: float, below_ms: float) -> Iterator
         if protocol != "A" and least_ms <= ms < below_ms:
             yield Problem(
                 subject=f"DRBD {resource.name}",
-                message=f"each write waits {ms:.1f} ms for the other server room: a guest that awaits each of its "
+                said=f"each write waits {ms:.1f} ms for the other server room: a guest that awaits each of its "
                 f"writes, as a database does, makes {1000 / ms:.0f} a second at most",
                 chain=f"protocol {protocol}; {where}",
                 yaml="replication: {link: a faster one}; or a cluster for each place, joined by the section site",

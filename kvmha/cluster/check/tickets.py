@@ -4,33 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from kvmha.cluster.check.rule import (
-    CIB,
-    ERROR,
-    WARNING,
-    Problem,
-    Rule,
-    RuleResult,
-    Unknown,
-    for_each,
-    in_area,
-    required_cib,
-)
+from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Rule, for_each, in_area, not_known, required_cib
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.fence_levels import list_levels
 from kvmha.policy.fencing.fencing_levels import without_reserve, worst_case_s
 from kvmha.policy.timing.recovery import DECIDE_MOST_S
 from kvmha.policy.values.formats import format_exact_seconds, format_list
+from kvmha.problem import FAILOVER, Problem
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.booth_conf import BoothTicket
 from kvmha.tools.pacemaker.cib import Ticket
 
 
-def _ticket_constraints(facts: Facts) -> Iterator[Ticket | Unknown]:
+def _ticket_constraints(facts: Facts) -> Iterator[Ticket | Problem]:
     """Yield each constraint on a ticket, or why the times of that ticket are not known."""
     for constraint in facts.cib.tickets if facts.cib is not None else ():
         if facts.booth is None:
-            yield Unknown(subject=constraint.ticket, message="times are only on the nodes, in /etc/booth")
+            yield not_known(constraint.ticket, "times are only on the nodes, in /etc/booth")
         else:
             yield constraint
 
@@ -41,7 +31,7 @@ def _find_ticket(facts: Facts, constraint: Ticket) -> BoothTicket | None:
 
 
 @for_each(_ticket_constraints)
-def _check_ticket_overlap(facts: Facts, constraint: Ticket) -> Iterator[RuleResult]:
+def _check_ticket_overlap(facts: Facts, constraint: Ticket) -> Iterator[Problem]:
     ticket = _find_ticket(facts, constraint)
     if ticket is None:
         return
@@ -49,7 +39,7 @@ def _check_ticket_overlap(facts: Facts, constraint: Ticket) -> Iterator[RuleResu
     if policy == "freeze":
         yield Problem(
             subject=constraint.resource,
-            message="keeps running when the ticket is lost, while the other site starts the resource as well",
+            said="keeps running when the ticket is lost, while the other site starts the resource as well",
             chain=f"loss-policy freeze of {constraint.id}",
             yaml="booth: tickets: {loss_policy: fence}",
             by_hand=(advise(f"pcs constraint ticket add {ticket.name} {constraint.resource} loss-policy=fence"),),
@@ -61,19 +51,19 @@ def _check_ticket_overlap(facts: Facts, constraint: Ticket) -> Iterator[RuleResu
 
 
 @for_each(_ticket_constraints)
-def _check_later_levels(facts: Facts, constraint: Ticket) -> Iterator[RuleResult]:
+def _check_later_levels(facts: Facts, constraint: Ticket) -> Iterator[Problem]:
     ticket = _find_ticket(facts, constraint)
     if ticket is not None and constraint.loss_policy == "fence":
         needed, chain = _longest_fencing(facts, with_later_levels=True)
         if _longest_fencing(facts)[0] <= ticket.acquire_after < needed:
             problem = _describe_overlap(ticket, needed, chain)
-            yield problem.replace(message=f"if a fence device fails, {problem.message}")
+            yield problem.replace(said=f"if a fence device fails, {problem.said}")
 
 
 def _describe_overlap(ticket: BoothTicket, needed: float, chain: str) -> Problem:
     return Problem(
         subject=ticket.name,
-        message="the other site may take the ticket before this site has released the resources, which then run twice",
+        said="the other site may take the ticket before this site has released the resources, which then run twice",
         chain=f"acquire-after {format_exact_seconds(ticket.acquire_after)} < {chain}",
         yaml=f"booth: tickets: {{acquire_after: {int(needed // 10 + 1) * 10}}}",
         by_hand=(f"acquire-after = {int(needed // 10 + 1) * 10}   # in booth.conf, at all sites",),
@@ -110,15 +100,15 @@ def _longest_stop(facts: Facts, constraint: Ticket) -> tuple[float, str]:
     return needed, f"decision {DECIDE_MOST_S:g} + stop of {which} {worst:g} = {needed:g} s"
 
 
-def _check_ticket_retries(facts: Facts) -> Iterator[RuleResult]:
-    yield from (each for each in _ticket_constraints(facts) if isinstance(each, Unknown))
+def _check_ticket_retries(facts: Facts) -> Iterator[Problem]:
+    yield from (each for each in _ticket_constraints(facts) if isinstance(each, Problem))
     if facts.booth is not None:
         for ticket in facts.booth.tickets:
             total = ticket.timeout * (ticket.retries + 1)
             if total >= ticket.renewal:
                 yield Problem(
                     subject=ticket.name,
-                    message="the next renewal is due before the retries of the last renewal have ended, "
+                    said="the next renewal is due before the retries of the last renewal have ended, "
                     "and a valid ticket "
                     "is lost",
                     chain=f"timeout {ticket.timeout:g} x (retries {ticket.retries} + 1) = {total:g} s >= renewal "
@@ -128,13 +118,13 @@ def _check_ticket_retries(facts: Facts) -> Iterator[RuleResult]:
                 )
 
 
-def _check_ticket_voters(facts: Facts) -> Iterator[RuleResult]:
-    yield from (each for each in _ticket_constraints(facts) if isinstance(each, Unknown))
+def _check_ticket_voters(facts: Facts) -> Iterator[Problem]:
+    yield from (each for each in _ticket_constraints(facts) if isinstance(each, Problem))
     booth = facts.booth
     if booth is not None and booth.sites and (len(booth.sites) + len(booth.arbitrators)) % 2 == 0:
         yield Problem(
             subject="booth",
-            message="even number of voters: if half of the voters are cut off, neither half has a majority, and no "
+            said="even number of voters: if half of the voters are cut off, neither half has a majority, and no "
             "ticket is granted or renewed",
             chain=f"{len(booth.sites)} sites + {len(booth.arbitrators)} arbitrators",
             yaml="booth: arbitrators: an arbitrator at a third site",
@@ -143,12 +133,11 @@ def _check_ticket_voters(facts: Facts) -> Iterator[RuleResult]:
 
 
 @for_each(_ticket_constraints)
-def _check_ticket_unknown(facts: Facts, constraint: Ticket) -> Iterator[RuleResult]:
+def _check_ticket_unknown(facts: Facts, constraint: Ticket) -> Iterator[Problem]:
     if _find_ticket(facts, constraint) is None:
         yield Problem(
             subject=constraint.ticket,
-            message=f"no such ticket in booth: {constraint.resource or 'a resource that needs the ticket'} runs "
-            "nowhere",
+            said=f"no such ticket in booth: {constraint.resource or 'a resource that needs the ticket'} runs nowhere",
             chain=f"constraint {constraint.id}",
             yaml="booth: tickets: a ticket of this name",
             by_hand=(f'ticket = "{constraint.ticket}"   # in booth.conf, at all sites',),
@@ -190,6 +179,7 @@ RULES = in_area(
     Rule(
         id="ticket-unknown",
         severity=ERROR,
+        blocks=(FAILOVER,),
         needs=(CIB,),
         find=_check_ticket_unknown,
         looks_at="The tickets that constraints name against those of booth.",

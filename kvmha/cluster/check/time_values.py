@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.cluster.check.remedies import set_operation, set_property
-from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Problem, Rule, RuleResult, required_cib
+from kvmha.cluster.check.rule import CIB, ERROR, WARNING, Rule, required_cib
 from kvmha.cluster.facts import Facts
 from kvmha.policy import timing
+from kvmha.problem import FAILOVER, Problem
 from kvmha.tools.pacemaker.cib import operation_timeout_ms, parse_interval_ms, parse_timeout_ms
 
 AREA = "properties"
@@ -32,13 +33,13 @@ OF_GUESTS = ("start", "stop", "migrate_to", "migrate_from")
 """Operations of guests, whose missing timeouts have a rule of their own."""
 
 
-def _check_time_unreadable(facts: Facts) -> Iterator[RuleResult]:
+def _check_time_unreadable(facts: Facts) -> Iterator[Problem]:
     for name in PROPERTIES:
         text = facts.property_(name)
         if text and parse_interval_ms(text) is None:
             yield Problem(
                 subject=name,
-                message=f"not a valid time: {text}; Pacemaker uses its default",
+                said=f"not a valid time: {text}; Pacemaker uses its default",
                 chain=f"{name}={text}; expected a number and a unit, such as 90s",
                 yaml=f"properties: {{{name}: 90s}}",
                 commands=(set_property(facts, name, ""),),
@@ -50,13 +51,13 @@ def _check_time_unreadable(facts: Facts) -> Iterator[RuleResult]:
                 meant = (parse_interval_ms(op.timeout) or operation_timeout_ms(op.timeout)) // 1000
                 yield Problem(
                     subject=resource.id,
-                    message=f"not a valid timeout: {op.timeout}; Pacemaker gives {op.name} 20 s",
+                    said=f"not a valid timeout: {op.timeout}; Pacemaker gives {op.name} 20 s",
                     chain=f"{op.name} timeout={op.timeout}; expected a number and a unit, such as {meant}s",
                     commands=set_operation(facts, resource, op.name, {"timeout": f"{meant}s"}, op),
                 )
 
 
-def _check_fencing_option_unit(facts: Facts) -> Iterator[RuleResult]:
+def _check_fencing_option_unit(facts: Facts) -> Iterator[Problem]:
     for device in facts.fence_devices:
         if device.agent.startswith("fence_"):
             for name in timing.AGENT_NUMBERS:
@@ -65,7 +66,7 @@ def _check_fencing_option_unit(facts: Facts) -> Iterator[RuleResult]:
                     meant = (parse_timeout_ms(text) or 0) // 1000
                     yield Problem(
                         subject=device.id,
-                        message=f"{device.agent} exits at once and fences nothing: {name} must be a whole "
+                        said=f"{device.agent} exits at once and fences nothing: {name} must be a whole "
                         "number without a "
                         "unit",
                         chain=f"{name}={text}; expected {meant}",
@@ -87,6 +88,7 @@ RULES = (
     Rule(
         id="fencing-option-unit",
         severity=ERROR,
+        blocks=(FAILOVER,),
         area="fencing",
         needs=(CIB,),
         find=_check_fencing_option_unit,

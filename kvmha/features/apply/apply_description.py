@@ -114,7 +114,7 @@ def plan_wanted(host: Host, wanted: WantedCluster, overwrite: Iterable[str]) -> 
 def list_check_errors(wanted: WantedCluster) -> list[str]:
     """Return the errors that kvmha cluster check finds in a description."""
     findings = check.check(facts.facts_from_description(wanted.description)).errors
-    return [f"{finding.rule}: {finding.message}" for finding in findings]
+    return [f"{finding.code}: {finding.said}" for finding in findings]
 
 
 def refuse_check_errors(wanted: WantedCluster, options: ApplyOptions) -> list[str]:

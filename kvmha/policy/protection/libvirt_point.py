@@ -10,7 +10,7 @@ from kvmha.policy.guests import run_state
 from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.policy.placement.host_fit import BANNED, UNAVAILABLE
 from kvmha.policy.protection import GuestProtection, ProtectionStatus, list_cluster_guests
-from kvmha.problem import BAD, REDUCED, WELL, Level, Problem
+from kvmha.problem import BAD, REDUCED, WELL, WORK, Level, Problem
 from kvmha.remedy import advise
 
 POINT = "libvirt"
@@ -38,7 +38,7 @@ def with_answers(status: ProtectionStatus, snapshot: ClusterSnapshot, answers: L
     if not points and answers.answered:
         unasked = f"; cannot be asked from here on {', '.join(answers.unasked)}" if answers.unasked else ""
         points = [Problem(code=POINT, level=WELL, said=f"answers on {', '.join(answers.answered)}{unasked}")]
-    return status.replace(points=(*status.points, *points))
+    return status.with_more(*(point if point.is_well else point.replace(blocks=(WORK,)) for point in points))
 
 
 def _may_be_chosen(cluster: placement.PlacementCluster, guest: str, node: str) -> bool:

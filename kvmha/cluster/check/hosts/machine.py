@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.cluster.check.hosts.host_rule import for_each_host, known_hosts
-from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule, RuleResult, in_area
+from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Rule, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.policy.hosts.host_facts import HostFacts
+from kvmha.problem import Problem
 from kvmha.remedy import SHELL, advise_step
 from kvmha.tools.packages.package_names import APT
 
@@ -42,11 +43,11 @@ SLOW_CLOCKS = ("acpi_pm", "hpet", "jiffies", "pit", "refined-jiffies")
 
 
 @for_each_host("steal_percent")
-def _check_steal(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_steal(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     if (host.steal_percent or 0.0) >= MOST_STEAL_PERCENT:
         yield Problem(
             subject=node,
-            message="this host is a virtual machine, and loses processor time to other virtual machines: the "
+            said="this host is a virtual machine, and loses processor time to other virtual machines: the "
             "cluster may fence the host during a pause",
             chain=f"{host.steal_percent:.0f} % steal time since the boot",
             by_hand=("reserve processors for this host on its hypervisor, or move the host to another hypervisor",),
@@ -54,50 +55,50 @@ def _check_steal(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResul
 
 
 @for_each_host("stalls")
-def _check_stalls(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_stalls(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     for stall in host.stalls or ():
         if stall.percent >= MOST_STALL_PERCENT.get(stall.kind, 101.0):
             processes = "all processes" if stall.kind == "full" else "some processes"
             meaning, remedy = SHORTAGES[stall.resource]
             yield Problem(
                 subject=node,
-                message=meaning,
+                said=meaning,
                 chain=f"{processes} waited for {stall.resource} during {stall.percent:.0f} % of the last 5 minutes",
                 by_hand=(remedy.format(node=node),),
             )
 
 
 @for_each_host("clock_source")
-def _check_slow_clock(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_slow_clock(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     if host.clock_source in SLOW_CLOCKS:
         yield Problem(
             subject=node,
-            message="the kernel does not trust the processor's own clock, and reading the time is slow",
+            said="the kernel does not trust the processor's own clock, and reading the time is slow",
             chain=f"clock source {host.clock_source}; expected tsc",
             by_hand=(advise_step((*SHELL, "dmesg | grep -i tsc"), "says why; often an old BIOS", node=node),),
         )
 
 
 @for_each_host("zoned_disks")
-def _check_zoned_disk(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_zoned_disk(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     for disk in host.zoned_disks or ():
         name, _, model = disk.partition(" ")
         yield Problem(
             subject=node,
-            message=f"{name} is written in zones, as shingled disks are: the random writes of guests stall the "
+            said=f"{name} is written in zones, as shingled disks are: the random writes of guests stall the "
             "disk for seconds",
             chain=f"/sys/block/{name}/queue/zoned: {model}",
             by_hand=("use this disk for backups, and another disk for guests",),
         )
 
 
-def _check_kernel_differs(facts: Facts) -> Iterator[RuleResult]:
+def _check_kernel_differs(facts: Facts) -> Iterator[Problem]:
     kernels = {node: host.kernel or "" for node, host in known_hosts(facts, "kernel")}
     if len(set(kernels.values())) > 1:
         for name in kernels:
             yield Problem(
                 subject=name,
-                message="different kernels: a guest may migrate in one direction only",
+                said="different kernels: a guest may migrate in one direction only",
                 chain=", ".join(f"{node}: {kernel}" for node, kernel in kernels.items()),
                 by_hand=(
                     "reboot the nodes that wait for their new kernel, one after the other, each after kvmha drain",
@@ -105,7 +106,7 @@ def _check_kernel_differs(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_microcode_differs(facts: Facts) -> Iterator[RuleResult]:
+def _check_microcode_differs(facts: Facts) -> Iterator[Problem]:
     by_model: dict[str, dict[str, str]] = {}
     for node, host in known_hosts(facts, "microcode"):
         if host.microcode:
@@ -115,7 +116,7 @@ def _check_microcode_differs(facts: Facts) -> Iterator[RuleResult]:
             for name in versions:
                 yield Problem(
                     subject=name,
-                    message="different microcode for the same processor, which may add or remove features: a guest may "
+                    said="different microcode for the same processor, which may add or remove features: a guest may "
                     "migrate in one direction only",
                     chain=f"{model}: " + ", ".join(f"{node}: {version}" for node, version in versions.items()),
                     by_hand=(
@@ -126,11 +127,11 @@ def _check_microcode_differs(facts: Facts) -> Iterator[RuleResult]:
 
 
 @for_each_host("unattended_upgrades")
-def _check_unattended_upgrades(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_unattended_upgrades(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     for program in host.unattended_upgrades or ():
         yield Problem(
             subject=node,
-            message="installs new versions of corosync and Pacemaker by itself: their packages restart the cluster "
+            said="installs new versions of corosync and Pacemaker by itself: their packages restart the cluster "
             "under running guests, on all nodes in the same hour",
             chain=f"{program} is on, and does not leave out corosync and pacemaker",
             by_hand=(f"{LEAVE_OUT.get(program, f'turn {program} off')}   # on {node}; kvmha update installs them",),
@@ -138,12 +139,12 @@ def _check_unattended_upgrades(facts: Facts, node: str, host: HostFacts) -> Iter
 
 
 @for_each_host("has_cockpit_machines")
-def _check_cockpit_machines(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_cockpit_machines(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     if host.has_cockpit_machines:
         manager = next(each.package_manager for each in facts.nodes if each.host is host) or APT
         yield Problem(
             subject=node,
-            message="Cockpit's page Virtual machines shuts down, migrates and changes guests without the cluster, "
+            said="Cockpit's page Virtual machines shuts down, migrates and changes guests without the cluster, "
             "which takes that for a failure",
             chain="cockpit-machines is installed",
             by_hand=(

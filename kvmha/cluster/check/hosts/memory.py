@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.cluster.check.hosts.host_rule import for_each_host
-from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Problem, Rule, RuleResult, in_area
+from kvmha.cluster.check.rule import NODES, NOTE, WARNING, Rule, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.policy.hosts.host_facts import HostFacts
 from kvmha.policy.values.units import KIB_PER_GIB, KIB_PER_MIB
+from kvmha.problem import Problem
 from kvmha.remedy import SHELL, advise_step
 
 LEAST_SWAPPED_KIB = 16 * KIB_PER_MIB
@@ -23,12 +24,12 @@ REMOTE_SHARE = 0.1
 
 
 @for_each_host("guest_memory")
-def _check_guest_swapped(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_guest_swapped(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     for guest in host.guest_memory or ():
         if guest.swapped_kib >= LEAST_SWAPPED_KIB:
             yield Problem(
                 subject=guest.guest,
-                message=f"memory partly in swap on {node}: the guest waits for the disk at each access to a "
+                said=f"memory partly in swap on {node}: the guest waits for the disk at each access to a "
                 "swapped page, and a migration reads all these pages back",
                 chain=f"{guest.swapped_kib / KIB_PER_MIB:.0f} MiB in swap, {guest.resident_kib / KIB_PER_MIB:.0f} "
                 "MiB in memory",
@@ -40,14 +41,14 @@ def _check_guest_swapped(facts: Facts, node: str, host: HostFacts) -> Iterator[R
 
 
 @for_each_host("huge_pages")
-def _check_huge_pages_unused(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_huge_pages_unused(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     for pool in host.huge_pages or ():
         unused = min(pool.free_kib, pool.total_kib - pool.wanted_kib)
         if unused >= LEAST_UNUSED_KIB:
             count = (pool.total_kib - unused) // pool.size_kib
             yield Problem(
                 subject=node,
-                message="memory is reserved as huge pages that no guest of the cluster uses, and is missing after "
+                said="memory is reserved as huge pages that no guest of the cluster uses, and is missing after "
                 "the loss of another node",
                 chain=f"{unused / KIB_PER_GIB:.1f} of {pool.total_kib / KIB_PER_GIB:.1f} GiB unused; all guests "
                 f"together use {pool.wanted_kib / KIB_PER_GIB:.1f} GiB",
@@ -67,7 +68,7 @@ def _check_huge_pages_unused(facts: Facts, node: str, host: HostFacts) -> Iterat
 
 
 @for_each_host("transparent_huge_pages")
-def _check_small_pages(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_small_pages(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     for guest in host.guest_memory or ():
         held = guest.resident_kib
         if guest.huge_kib is not None and held >= LARGE_GUEST_KIB:
@@ -76,7 +77,7 @@ def _check_small_pages(facts: Facts, node: str, host: HostFacts) -> Iterator[Rul
                 is_off = host.transparent_huge_pages == "never"
                 yield Problem(
                     subject=guest.guest,
-                    message=f"most of the guest's memory on {node} is in pages of 4 KiB, which cost more processor "
+                    said=f"most of the guest's memory on {node} is in pages of 4 KiB, which cost more processor "
                     "time than huge pages",
                     chain=f"{share:.0%} of {held / KIB_PER_GIB:.1f} GiB in huge pages; transparent_hugepage="
                     f"{host.transparent_huge_pages}",
@@ -94,7 +95,7 @@ def _check_small_pages(facts: Facts, node: str, host: HostFacts) -> Iterator[Rul
 
 
 @for_each_host("numa_nodes")
-def _check_two_numa_nodes(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_two_numa_nodes(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     for guest in host.guest_memory or ():
         held = sum(guest.by_numa_node)
         largest = max(host.numa_nodes or (), default=0)
@@ -109,7 +110,7 @@ def _check_two_numa_nodes(facts: Facts, node: str, host: HostFacts) -> Iterator[
             )
             yield Problem(
                 subject=guest.guest,
-                message=f"the guest's memory on {node} is spread over NUMA nodes although it would fit into one: "
+                said=f"the guest's memory on {node} is spread over NUMA nodes although it would fit into one: "
                 "access to remote memory is slower",
                 chain=f"{parts}; a NUMA node has {largest / KIB_PER_GIB:.1f} GiB",
                 by_hand=(

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.cluster.check.hosts.host_rule import for_each_host, known_hosts
-from kvmha.cluster.check.rule import ERROR, NODES, WARNING, Problem, Rule, RuleResult, Unknown, in_area
+from kvmha.cluster.check.rule import ERROR, NODES, WARNING, Rule, in_area, not_known
 from kvmha.cluster.facts import Facts
 from kvmha.policy.hosts.host_facts import HostFacts
+from kvmha.problem import Problem
 from kvmha.remedy import advise_step
 
 FULL_SPEED = 0.9
@@ -18,14 +19,14 @@ RECEIVE_SHARE = 0.5
 
 
 @for_each_host("paths")
-def _check_path_mtu(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_path_mtu(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     for path in host.paths or ():
         if path.carries_mtu is None:
-            yield Unknown(subject=node, message=f"{path.node} does not answer pings to {path.address}")
+            yield not_known(node, f"{path.node} does not answer pings to {path.address}")
         elif not path.carries_mtu:
             yield Problem(
                 subject=node,
-                message=f"large packets to {path.node} are lost, and small ones arrive: a migration gets stuck, "
+                said=f"large packets to {path.node} are lost, and small ones arrive: a migration gets stuck, "
                 "and the cluster breaks under load",
                 chain=f"{path.device}: packets of {path.mtu} bytes do not reach {path.address}",
                 by_hand=(
@@ -36,14 +37,14 @@ def _check_path_mtu(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleRe
 
 
 @for_each_host("bonds")
-def _check_bond_leg(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_bond_leg(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     for bond in host.bonds or ():
         live = len(bond.legs) - len(bond.dead_legs)
         # The kernel's module makes a bond0 that nobody uses.
         if bond.legs and live < 2:
             yield Problem(
                 subject=node,
-                message=f"{bond.name} has no second working link: the next failure of a cable or a switch takes "
+                said=f"{bond.name} has no second working link: the next failure of a cable or a switch takes "
                 "the bond down",
                 chain=f"{live} of {len(bond.legs)} links work"
                 + (f"; not {', '.join(bond.dead_legs)}" if bond.dead_legs else ""),
@@ -51,13 +52,13 @@ def _check_bond_leg(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleRe
             )
 
 
-def _check_spanning_tree(facts: Facts) -> Iterator[RuleResult]:
+def _check_spanning_tree(facts: Facts) -> Iterator[Problem]:
     for node, host in known_hosts(facts, "bridges"):
         delays = {bridge.name: bridge.stp_delay_s for bridge in host.bridges or () if bridge.stp_delay_s}
         for name, delay_s in delays.items():
             yield Problem(
                 subject=node,
-                message=f"{name} runs spanning tree: a guest that starts or migrates there is cut off for up to "
+                said=f"{name} runs spanning tree: a guest that starts or migrates there is cut off for up to "
                 f"{delay_s} s",
                 chain=f"2 x forward delay of {delay_s / 2:g} s",
                 by_hand=(
@@ -67,7 +68,7 @@ def _check_spanning_tree(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_tcp_buffers(facts: Facts) -> Iterator[RuleResult]:
+def _check_tcp_buffers(facts: Facts) -> Iterator[Problem]:
     for node, host in known_hosts(facts, "tcp_buffers"):
         send_kib, receive_kib = host.tcp_buffers or (0, 0)
         window_kib = min(send_kib, receive_kib * RECEIVE_SHARE)
@@ -79,7 +80,7 @@ def _check_tcp_buffers(facts: Facts) -> Iterator[RuleResult]:
                 wanted = int(path.speed_mib_s * path.round_trip_ms / 1000 * 1024 * 1024 / RECEIVE_SHARE)
                 yield Problem(
                     subject=node,
-                    message=f"a migration to {path.node} cannot use the whole speed of {path.device}",
+                    said=f"a migration to {path.node} cannot use the whole speed of {path.device}",
                     chain=f"buffer of {window_kib:.0f} KiB / {path.round_trip_ms:g} ms round trip = {reached:.0f} "
                     f"MiB/s < {path.speed_mib_s:.0f} MiB/s",
                     by_hand=(

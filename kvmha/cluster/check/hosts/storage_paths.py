@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.cluster.check.hosts.host_rule import disks_of_guests, known_hosts, list_layers
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Problem, Rule, RuleResult, in_area
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, WARNING, Rule, in_area
 from kvmha.cluster.facts import Facts
 from kvmha.policy.hosts.host_facts import DRBD, MULTIPATH, NFS, StorageLayer
 from kvmha.policy.values.formats import format_count
+from kvmha.problem import Problem
 from kvmha.remedy import advise_step
 
 
@@ -19,19 +20,19 @@ def _multipath_maps(facts: Facts) -> Iterator[tuple[str, str, StorageLayer]]:
             yield node, guest.id, layer
 
 
-def _check_one_path(facts: Facts) -> Iterator[RuleResult]:
+def _check_one_path(facts: Facts) -> Iterator[Problem]:
     for node, guest, layer in _multipath_maps(facts):
         if layer.live_paths is not None and layer.live_paths < 2:
             yield Problem(
                 subject=guest,
-                message=f"on {node} the next failure of a cable, a switch or a controller cuts the guest off from its "
+                said=f"on {node} the next failure of a cable, a switch or a controller cuts the guest off from its "
                 "storage",
                 chain=f"{layer.name}: {format_count(layer.live_paths, 'live path')}",
                 by_hand=(advise_step(f"multipath -ll {layer.name}", "shows the paths that failed", node=node),),
             )
 
 
-def _check_one_card(facts: Facts) -> Iterator[RuleResult]:
+def _check_one_card(facts: Facts) -> Iterator[Problem]:
     bonded = {
         node
         for node, host in known_hosts(facts, "bonds")
@@ -44,7 +45,7 @@ def _check_one_card(facts: Facts) -> Iterator[RuleResult]:
         if layer.live_paths is not None and layer.live_paths > 1 and len(layer.cards) == 1 and is_clear:
             yield Problem(
                 subject=guest,
-                message=f"on {node} all paths to the guest's storage go through one adapter",
+                said=f"on {node} all paths to the guest's storage go through one adapter",
                 chain=f"{layer.name}: {layer.live_paths} live paths over {layer.cards[0]}",
                 by_hand=("connect the second path to another adapter",),
             )
@@ -66,22 +67,21 @@ def _differing_storage(facts: Facts, kinds: tuple[str, ...]) -> Iterator[tuple[s
             yield guest_id, target, {node: next(iter(known.values())) for node, known in by_node.items()}
 
 
-def _check_disk_differs(facts: Facts) -> Iterator[RuleResult]:
+def _check_disk_differs(facts: Facts) -> Iterator[Problem]:
     for guest, target, by_node in _differing_storage(facts, (MULTIPATH, "iscsi", "fc")):
         yield Problem(
             subject=guest,
-            message=f"disk {target} is a different device on each node: after a failover the guest starts with other "
-            "data",
+            said=f"disk {target} is a different device on each node: after a failover the guest starts with other data",
             chain=", ".join(f"{node}: {layer.identity}" for node, layer in by_node.items()),
             by_hand=("name the disk in the definition by /dev/disk/by-id, which is the same on all nodes",),
         )
 
 
-def _check_export_differs(facts: Facts) -> Iterator[RuleResult]:
+def _check_export_differs(facts: Facts) -> Iterator[Problem]:
     for guest, target, by_node in _differing_storage(facts, (NFS,)):
         yield Problem(
             subject=guest,
-            message=f"disk {target} is on a different NFS export on each node: after a failover the guest may start "
+            said=f"disk {target} is on a different NFS export on each node: after a failover the guest may start "
             "with other data",
             chain=", ".join(f"{node}: {layer.name}" for node, layer in by_node.items()),
             by_hand=("mount the same export on all nodes",),

@@ -10,7 +10,7 @@ from kvmha.cluster.check.drbd_resources import HANDLER_S, peer_lost_s
 from kvmha.cluster.check.hosts.host_rule import disks_of_guests, for_each_host, known_hosts, list_layers
 from kvmha.cluster.check.recovery import predict_recovery
 from kvmha.cluster.check.remedies import set_timeout
-from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Problem, Rule, RuleResult, Unknown, in_area
+from kvmha.cluster.check.rule import CIB, ERROR, NODES, NOTE, WARNING, Rule, in_area, not_known
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy import timing
@@ -30,6 +30,7 @@ from kvmha.policy.hosts.host_facts import (
     storage_wait,
 )
 from kvmha.policy.values.formats import format_count
+from kvmha.problem import Problem
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.domain.error_policy import STOP
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
@@ -44,20 +45,20 @@ STOP_SHARE = 0.5
 
 
 @for_each_host("disks")
-def _check_storage_wait(facts: Facts, node: str, host: HostFacts) -> Iterator[RuleResult]:
+def _check_storage_wait(facts: Facts, node: str, host: HostFacts) -> Iterator[Problem]:
     for guest, disk in disks_of_guests(facts, host):
         layers = _with_drbd(facts, node, disk)
         unclear = (layer for layer in layers if layer.wait_s is None and not layer.is_endless)
         reasons = [f"{layer.name}: time-outs not known: {layer.setting}" for layer in unclear]
         for reason in (disk.why_unknown, *reasons):
             if reason:
-                yield Unknown(subject=guest.id, message=f"{node}: {disk.target}: {reason}")
+                yield not_known(guest.id, f"{node}: {disk.target}: {reason}")
         wait = _wait_in_kernel(layers)
         stop_s = facts.timeout_s(guest.resource, "stop")[0]
         if wait and not wait.is_endless and wait.seconds >= stop_s:
             yield Problem(
                 subject=guest.id,
-                message="if the guest's storage is lost, I/O waits longer than a stop may take: "
+                said="if the guest's storage is lost, I/O waits longer than a stop may take: "
                 f"the stop fails, and {node} is fenced{_guests_there(host, disk)}",
                 chain=f"{wait.chain} >= stop {stop_s:g} s{_fencing(facts, node)}",
                 commands=_longer_stop(facts, guest, wait.seconds) if _is_drbd_alone(disk) else (),
@@ -65,7 +66,7 @@ def _check_storage_wait(facts: Facts, node: str, host: HostFacts) -> Iterator[Ru
             )
 
 
-def _check_storage_queue(facts: Facts) -> Iterator[RuleResult]:
+def _check_storage_queue(facts: Facts) -> Iterator[Problem]:
     for node, host in known_hosts(facts, "disks"):
         for guest, disk in disks_of_guests(facts, host):
             wait = _wait_in_kernel(_with_drbd(facts, node, disk))
@@ -73,7 +74,7 @@ def _check_storage_queue(facts: Facts) -> Iterator[RuleResult]:
             if wait and wait.is_endless:
                 yield Problem(
                     subject=guest.id,
-                    message="if the guest's storage is lost, I/O waits for ever: a stop hangs in the kernel, and "
+                    said="if the guest's storage is lost, I/O waits for ever: a stop hangs in the kernel, and "
                     f"{node} is fenced{_guests_there(host, disk)}",
                     chain=f"{wait.chain}; stop {stop_s:g} s{_fencing(facts, node)}",
                     by_hand=_shorter_wait(disk, stop_s, node),
@@ -158,13 +159,13 @@ def _shorter_wait(disk: GuestDisk, stop_s: float, node: str) -> tuple[str, ...]:
     return (f"echo {limit} | tee /sys/class/fc_remote_ports/rport-*/fast_io_fail_tmo   # on {node}, until it boots",)
 
 
-def _check_nfs_soft(facts: Facts) -> Iterator[RuleResult]:
+def _check_nfs_soft(facts: Facts) -> Iterator[Problem]:
     for node, guest, layer in list_layers(facts):
         if layer.is_soft:
             after = "" if layer.wait_s is None else f": error after {layer.wait_s:g} s without an answer"
             yield Problem(
                 subject=guest.id,
-                message=f"an outage of the NFS server becomes an I/O error on {node}, and what the guest has "
+                said=f"an outage of the NFS server becomes an I/O error on {node}, and what the guest has "
                 "written may be lost",
                 chain=f"{layer.name}: {layer.setting}{after}",
                 by_hand=(
@@ -174,14 +175,14 @@ def _check_nfs_soft(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_nfs_untried(facts: Facts) -> Iterator[RuleResult]:
+def _check_nfs_untried(facts: Facts) -> Iterator[Problem]:
     if any(NFS_DRILL in (host.drills or ()) for _, host in known_hosts(facts, "disks")):
         return
     for node, guest, layer in list_layers(facts):
         if layer.kind == NFS and not layer.is_soft:
             yield Problem(
                 subject=guest.id,
-                message="waits for the NFS server during an outage, and no drill has tested whether the guest "
+                said="waits for the NFS server during an outage, and no drill has tested whether the guest "
                 "continues afterwards",
                 chain=f"{layer.name}: {layer.setting}; no drill {NFS_DRILL} that passed",
                 by_hand=(
@@ -193,7 +194,7 @@ def _check_nfs_untried(facts: Facts) -> Iterator[RuleResult]:
             )
 
 
-def _check_disk_error_policy(facts: Facts) -> Iterator[RuleResult]:
+def _check_disk_error_policy(facts: Facts) -> Iterator[Problem]:
     for _, host in known_hosts(facts, "disks"):
         for guest, disk in disks_of_guests(facts, host):
             wait = storage_wait(layer for layer in disk.layers if layer.kind != DRBD)
@@ -205,7 +206,7 @@ def _check_disk_error_policy(facts: Facts) -> Iterator[RuleResult]:
             if disk.error_policy != STOP and (disk.error_policy or not is_ours):
                 yield Problem(
                     subject=guest.id,
-                    message="an I/O error of lost storage reaches the guest: its file systems turn read-only, and the "
+                    said="an I/O error of lost storage reaches the guest: its file systems turn read-only, and the "
                     "cluster counts the guest as healthy",
                     chain=f"{disk.target}: error_policy {disk.error_policy or 'not set'}",
                     by_hand=(
@@ -216,7 +217,7 @@ def _check_disk_error_policy(facts: Facts) -> Iterator[RuleResult]:
             elif not is_ours or on_ioerror == guest_state.RUNNING:
                 yield Problem(
                     subject=guest.id,
-                    message="QEMU pauses the guest when its storage is lost, and nothing resumes the guest",
+                    said="QEMU pauses the guest when its storage is lost, and nothing resumes the guest",
                     chain=f"error_policy=stop; on_ioerror={on_ioerror}"
                     if is_ours
                     else f"error_policy=stop; {guest.resource.agent} reports a paused guest as running",

@@ -114,7 +114,7 @@ def test_addresses_ports_and_devices_need_override_and_are_a_finding(cluster, ca
     add(cluster, "one", first)
     assert f"two: {message}" in refusal(cluster, capsys, "two", second)
     add(cluster, "two", second, "--override")
-    assert rule in [finding.rule for finding in check.check(gather(cluster)).errors]
+    assert rule in [finding.code for finding in check.check(gather(cluster)).errors]
     # What is there already does not stand in the way of other changes.
     assert run(cluster, "set", "two", "priority=5", "--dry-run") == 0
 

@@ -19,7 +19,7 @@ def subjects(*files: SecretFile | None) -> list[tuple[tuple[str, ...], str]]:
         node.replace(secret_files=None if file is None else (file,)) for node, file in zip(facts.nodes, files)
     )
     report = check.check(facts.replace(nodes=nodes), backups.RULES)
-    return [(each.subjects, each.message.partition(": ")[2]) for each in report.findings]
+    return [(each.subjects, each.said.partition(": ")[2]) for each in report.findings]
 
 
 @pytest.mark.parametrize(
@@ -59,7 +59,7 @@ def test_the_password_of_the_other_site_is_checked_too(odd):
     nodes = tuple(node.replace(secret_files=(GOOD, file)) for node, file in zip(facts.nodes, files))
     (finding,) = check.check(facts.replace(nodes=nodes, site_files=(other.path,)), backups.RULES).findings
     assert finding.subjects == ("n3",)
-    assert finding.message.endswith("read the other site's backups")
+    assert finding.said.endswith("read the other site's backups")
 
 
 def test_what_a_node_says_of_its_files_is_read():

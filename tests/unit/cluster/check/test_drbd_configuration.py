@@ -78,7 +78,7 @@ handlers { fence-peer "/usr/lib/drbd/crm-fence-peer.9.sh"; unfence-peer "/usr/li
 )
 def test_a_host_without_a_disk_stops_nobody_after_what_is_offered(connections):
     found = findings(resource("9", QUORUM, THIRD, FENCED, connections))
-    assert [finding.rule for finding in found] == ["drbd-client-fencing"]
+    assert [finding.code for finding in found] == ["drbd-client-fencing"]
     assert findings(resource("9", QUORUM, THIRD, FENCED, *offered_for(found))) == ()
 
 

@@ -24,4 +24,4 @@ DISK = "drbd: [{name: r0, minor: 0, disk: /dev/vg0/r0, port: %s}]"
 )
 def test_a_port_of_the_screens_is_a_warning(line, expected):
     report = check.check(facts_from_description(cluster_yaml.parse(describe("--", line), "cluster.yaml")))
-    assert [(each.severity, *each.subjects) for each in report.findings if each.rule == "drbd-screen-port"] == expected
+    assert [(each.severity, *each.subjects) for each in report.findings if each.code == "drbd-screen-port"] == expected

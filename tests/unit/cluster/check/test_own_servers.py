@@ -39,7 +39,7 @@ DOMAIN = """<domain><name>web1</name><devices><disk type="file"><source file="/s
 
 def found(facts):
     report = check.check(facts, own_servers.RULES)
-    return [(*finding.subjects, finding.message.partition(" of this cluster")[0]) for finding in report.findings]
+    return [(*finding.subjects, finding.said.partition(" of this cluster")[0]) for finding in report.findings]
 
 
 @pytest.mark.parametrize(
@@ -76,9 +76,7 @@ BMC = {"bmc1": "10.77.9.11      STREAM bmc1\n10.77.9.11      DGRAM\n"}
 
 def test_an_own_name_server_counts_only_for_a_name_that_the_cluster_needs_and_etc_hosts_lacks():
     (finding,) = check.check(live(OWN_DNS, dns=BMC, fence="bmc1"), own_servers.RULES).findings
-    assert (
-        finding.message == "the name server is the guest web2 of this cluster: in a cold start no server resolves bmc1"
-    )
+    assert finding.said == "the name server is the guest web2 of this cluster: in a cold start no server resolves bmc1"
     assert (finding.subjects, finding.by_hand) == (("n1",), ("add bmc1 to /etc/hosts",))
     assert found(live(OWN_DNS)) == []
     assert found(live({**OWN_DNS, "/etc/hosts": "10.77.9.11 bmc1.example.org BMC1\n"}, fence="bmc1")) == []

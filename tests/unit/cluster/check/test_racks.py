@@ -82,7 +82,7 @@ class Rack:
         words: dict[str, str] = defaultdict(str)
         for each in check.check(self.facts).findings:
             if each.area == "fencing":
-                words[each.rule] += f"{each.subjects} {each.message} {each.chain}\n"
+                words[each.code] += f"{each.subjects} {each.said} {each.chain}\n"
         return dict(words)
 
     def predict(self, node: str, **trouble):
@@ -274,7 +274,7 @@ def record_cycle(rack: Rack, node: str, seconds: float) -> Rack:
 
 
 def timeout_findings(rack: Rack):
-    return [finding for finding in check.check(rack.facts).findings if finding.rule == "fencing-timeout"]
+    return [finding for finding in check.check(rack.facts).findings if finding.code == "fencing-timeout"]
 
 
 def test_a_slow_controller_is_not_overestimated():

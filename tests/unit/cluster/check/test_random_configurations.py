@@ -52,7 +52,7 @@ def test_no_configuration_makes_a_rule_fail(example, seed):
         return
     report = check.check(facts)
     assert report.rules == len(check.RULES)
-    assert all(finding.message for finding in report.findings)
+    assert all(finding.said for finding in report.findings)
 
 
 def test_a_fencing_level_with_an_index_that_is_none_counts_for_nothing():

@@ -8,9 +8,10 @@ import pytest
 
 from kvmha.cluster import check
 from kvmha.cluster.check import properties
-from kvmha.cluster.check.rule import NODES, RING, Problem, Rule
+from kvmha.cluster.check.rule import NODES, RING, Rule
 from kvmha.cluster.facts import DESCRIPTION
 from kvmha.cluster.facts.from_files import sbd_facts
+from kvmha.problem import Problem
 from kvmha.tools.fencing.sbd import node_name
 from tests.unit.cluster.check import breaks_fencing, breaks_ring, breaks_rooms, breaks_workload, examples
 
@@ -23,7 +24,7 @@ IDS = [rule.id for rule in check.RULES]
 
 
 def found(facts) -> set[str]:
-    return {finding.rule for finding in check.check(facts).findings}
+    return {finding.code for finding in check.check(facts).findings}
 
 
 def test_every_rule_has_a_break_and_every_break_a_rule():
@@ -43,14 +44,14 @@ def test_nothing_is_wrong_with_the_examples_and_everything_is_known(example):
 def test_a_break_is_found_and_nothing_else_and_told_with_what_mends_it(rule):
     example, change, _, also = BREAKS[rule]
     report = check.check(examples.facts(example, change))
-    assert {finding.rule for finding in report.findings} == {rule, *also}
-    finding = next(each for each in report.findings if each.rule == rule)
+    assert {finding.code for finding in report.findings} == {rule, *also}
+    finding = next(each for each in report.findings if each.code == rule)
     assert all(finding.subjects)
-    assert finding.message
-    assert finding.message[-1] not in ".!"
+    assert finding.said
+    assert finding.said[-1] not in ".!"
     assert finding.yaml or finding.commands or finding.by_hand
     assert not [each for each in finding.commands if not each.startswith("pcs ") or "#" in each], "that is by_hand"
-    told = " ".join((finding.message, finding.chain, finding.yaml, *finding.commands, *finding.by_hand))
+    told = " ".join((finding.said, finding.chain, finding.yaml, *finding.commands, *finding.by_hand))
     assert not re.search(r"\bNone\b|object at|\bnan\b|\binf\b", told)
 
 
@@ -145,7 +146,7 @@ def test_a_node_that_says_nothing_is_told_and_not_taken_for_well(rule):
     facts = examples.facts(example, change)
     silent = facts.replace(nodes=())
     report = check.check(silent, (rule,))
-    said = [each for each in report.unknown if rule.id in each.rules]
+    said = [each for each in report.unknown if rule.id == each.code]
     assert said or report.findings
     assert check.check(silent.replace(source=DESCRIPTION), (rule,)).elsewhere == (rule.id,)
 
@@ -182,22 +183,20 @@ def test_what_the_cib_says_and_nobody_understands_is_told(old, new, subject):
 
 def test_without_the_cib_its_rules_do_not_look_and_say_so():
     report = check.check(examples.facts("three").replace(cib=None, guests=()))
-    told = next(each for each in report.unknown if each.subject == "the CIB")
-    assert "fencing-off" in told.rules
+    assert "fencing-off" in [each.code for each in report.unknown if each.subject == "the CIB"]
     assert report.rules < len(check.RULES)
     assert report.recovery == ()
 
 
 def test_without_corosync_conf_its_rules_do_not_look_and_say_so():
     report = check.check(examples.facts("three").replace(ring=None))
-    told = next(each for each in report.unknown if each.subject == RING)
-    assert "token-short" in told.rules
+    assert "token-short" in [each.code for each in report.unknown if each.subject == RING]
 
 
 def test_what_is_the_same_for_several_is_one_finding():
     rule = Rule(
         id="same", severity=check.NOTE, area="", looks_at="", why="",
-        find=lambda _facts: (Problem(subject=name, message="it is", commands=(f"do {name}",)) for name in "ab"),
+        find=lambda _facts: (Problem(subject=name, said="it is", commands=(f"do {name}",)) for name in "ab"),
     )  # fmt: skip
     (finding,) = check.check(examples.facts("three"), (rule,)).findings
     assert finding.subjects == ("a", "b")
@@ -209,11 +208,11 @@ def test_errors_come_first_and_are_what_an_apply_refuses():
     note = examples.Change(cib=change.cib, conf=(("    token_coefficient: 0\n", ""),))
     report = check.check(examples.facts("three", note))
     assert [finding.severity for finding in report.findings] == [check.ERROR, check.NOTE]
-    assert [finding.rule for finding in report.errors] == ["fencing-off"]
+    assert [finding.code for finding in report.errors] == ["fencing-off"]
 
 
 def chains(change: examples.Change, example: str = "three") -> dict[str, str]:
-    return {finding.rule: finding.chain for finding in check.check(examples.facts(example, change)).findings}
+    return {finding.code: finding.chain for finding in check.check(examples.facts(example, change)).findings}
 
 
 def test_a_timeout_that_pacemaker_cannot_read_is_named():
@@ -258,7 +257,7 @@ def test_what_a_fence_device_is_given_is_read_as_the_release_does(version, limit
 def test_a_migration_that_is_too_slow_only_at_the_default_bandwidth_is_an_assumption(bandwidth, is_assumed):
     facts = examples.facts("three", breaks_workload.guest(memory_mib=8192, defined_memory_mib=8192))
     findings = check.check(facts.replace(bandwidth_mib_s=bandwidth)).findings
-    assert {each.is_assumed for each in findings if each.rule == "migrate-timeout"} == {is_assumed}
+    assert {each.is_assumed for each in findings if each.code == "migrate-timeout"} == {is_assumed}
 
 
 def test_fencing_that_is_switched_off_under_its_newer_name_is_found():

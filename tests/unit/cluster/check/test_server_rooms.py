@@ -18,7 +18,7 @@ from tests.unit.cluster.description.rooms import DEVICE, DRBD, LMS, SBD_DISK, WA
 
 def found(text):
     report = check.check(facts_from_description(cluster_yaml.parse(text, "cluster.yaml")), server_rooms.RULES)
-    return {(finding.rule.removeprefix("server-room-"), *finding.subjects) for finding in report.findings}
+    return {(finding.code.removeprefix("server-room-"), *finding.subjects) for finding in report.findings}
 
 
 A = "server room a (n1)"
@@ -66,7 +66,7 @@ def test_a_watchdog_that_no_fencing_level_names_is_never_tried():
     facts = facts_from_description(cluster_yaml.parse(describe("ab", DEVICE, WATCHDOG), "cluster.yaml"))
     levels = tuple(level for level in facts.cib.levels if (level.target, *level.devices) != ("n2", "watchdog"))
     report = check.check(facts.replace(cib=facts.cib.replace(levels=levels)), server_rooms.RULES)
-    assert [(finding.rule, finding.subjects) for finding in report.findings] == [("server-room-fencing", (B,))]
+    assert [(finding.code, finding.subjects) for finding in report.findings] == [("server-room-fencing", (B,))]
 
 
 @pytest.fixture
@@ -84,7 +84,7 @@ def test_a_real_delay_is_told_with_its_numbers_and_the_remedy_mends_it(delayed):
         facts = facts_from_description(cluster_yaml.parse(text, "cluster.yaml"))
         report = check.check(facts.replace(nodes=(NodeFacts(node="n1", round_trips=delayed),)), server_rooms.RULES)
         assert report.unknown == ()
-        return {finding.rule.removeprefix("server-room-"): finding for finding in report.findings}
+        return {finding.code.removeprefix("server-room-"): finding for finding in report.findings}
 
     before = judge("replication: {link: 0}")
     assert before["corosync"].subjects == ("link 0",)
@@ -92,7 +92,7 @@ def test_a_real_delay_is_told_with_its_numbers_and_the_remedy_mends_it(delayed):
         "n1 to n2 152.2 ms x 4 = 609 ms > token 2000 ms, sent again after 476 ms; consensus 600 ms"
     )
     assert before["drbd"].chain == "n1 to n2 on link 0: 152.2 ms x 4 = 609 ms > ping-timeout 500 ms"
-    assert "makes 7 a second at most" in before["writes-slow"].message
+    assert "makes 7 a second at most" in before["writes-slow"].said
     timing = before["corosync"].yaml.partition(", without")[0]
     assert set(judge(timing, before["drbd"].yaml.replace("}", ", link: 0}"))) == {"writes-slow"}
     assert set(judge(timing, "replication: {link: 1}")) == set()
@@ -103,13 +103,13 @@ def test_a_slow_link_within_a_room_is_not_taken_for_the_line():
     first = facts.nodes[0]
     trips = tuple(trip.replace(ms=900) if trip.nodeid == 2 else trip for trip in first.round_trips)
     report = check.check(facts.replace(nodes=(first.replace(round_trips=trips), *facts.nodes[1:])), server_rooms.RULES)
-    assert [finding.rule for finding in report.findings] == ["server-room-votes"]
+    assert [finding.code for finding in report.findings] == ["server-room-votes"]
 
 
 def test_a_cluster_without_drbd_misses_no_round_trip_for_it():
     facts = facts_from_description(cluster_yaml.parse(describe("ab", SBD_DISK), "cluster.yaml"))
     report = check.check(facts.replace(nodes=(NodeFacts(node="n1"),)), server_rooms.RULES)
-    assert [tuple(unknown.rules) for unknown in report.unknown] == [("server-room-corosync",)]
+    assert [unknown.code for unknown in report.unknown] == ["server-room-corosync"]
 
 
 def test_round_trips_travel_with_the_facts(delayed):

@@ -31,6 +31,6 @@ def report(*hosts, example="three", change=None):
 
 def findings(**fields):
     """Return what is found when the first host differs in these fields, by rule, beside the figures of --measure."""
-    found = {each.rule: each for each in report(HOST.replace(**fields)).findings}
+    found = {each.code: each for each in report(HOST.replace(**fields)).findings}
     del found["write-latency"]
     return found

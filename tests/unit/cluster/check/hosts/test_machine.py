@@ -86,6 +86,6 @@ def test_what_was_not_measured_says_why():
         HOST.replace(write_latency=None, why_unknown={"write_latency": "write_latency: fio is not installed"}),
         HOST.replace(paths=(PATH.replace(node="n1", address="10.77.1.11", carries_mtu=None),)),
     )
-    assert {(each.subject, each.message) for each in told.unknown} == {
+    assert {(each.subject, each.said) for each in told.unknown} == {
         ("n1", "write_latency: fio is not installed"), ("n2", "n1 does not answer pings to 10.77.1.11")
     }  # fmt: skip

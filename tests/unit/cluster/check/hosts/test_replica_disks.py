@@ -10,7 +10,7 @@ DISK = ReplicaDisk(resource="r0", sector_size=512, thin_pool="vg0/pool", chunk_s
 
 def find(*disks):
     report = healthy.report(*(healthy.HOST.replace(replica_disks=(disk,)) for disk in disks))
-    return {each.rule: each.message for each in report.findings if each.rule != "write-latency"}
+    return {each.code: each.said for each in report.findings if each.code != "write-latency"}
 
 
 def test_different_sectors_and_large_chunks_are_found():

@@ -39,7 +39,7 @@ def report(*disks, others=None, running=("web1", "web2")):
 
 
 def found(*disks, **more):
-    return {finding.rule for finding in report(*disks, **more).findings} - {"write-latency"}
+    return {finding.code for finding in report(*disks, **more).findings} - {"write-latency"}
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def found(*disks, **more):
 )
 def test_storage_that_fits_gives_no_finding(layers):
     told = report(disk(*layers))
-    assert ([each.rule for each in told.findings], told.unknown) == (["write-latency"], ())
+    assert ([each.code for each in told.findings], told.unknown) == (["write-latency"], ())
     assert told.rules == len(HOST_RULES)
 
 
@@ -61,8 +61,8 @@ def test_times_that_add_up_to_more_than_a_stop_are_an_error_with_the_sum():
     slow = MULTIPATH.replace(wait_s=60.0, setting="no_path_retry 12 x polling_interval 5 s")
     told = report(disk(slow, ISCSI.replace(wait_s=120.0, setting="iSCSI replacement_timeout 120 s")))
     finding = told.findings[0]
-    assert (finding.rule, finding.severity, finding.subjects) == ("storage-wait", "error", ("web1",))
-    assert finding.message.endswith("the stop fails, and n1 is fenced with 1 other guest")
+    assert (finding.code, finding.severity, finding.subjects) == ("storage-wait", "error", ("web1",))
+    assert finding.said.endswith("the stop fails, and n1 is fenced with 1 other guest")
     assert finding.chain.startswith(
         "iSCSI replacement_timeout 120 s + no_path_retry 12 x polling_interval 5 s = 180 s >= stop 90 s, then fencing "
     )
@@ -91,14 +91,14 @@ def report_on_drbd(*, stop="90s", fencing="resource-and-stonith"):
 
 
 def test_drbd_waits_for_the_fencing_of_its_peer():
-    assert [each.rule for each in report_on_drbd().findings] == ["write-latency"]
+    assert [each.code for each in report_on_drbd().findings] == ["write-latency"]
     finding = report_on_drbd(stop="30s").findings[0]
-    assert finding.rule == "storage-wait"
+    assert finding.code == "storage-wait"
     assert finding.chain.startswith("DRBD until its peer is fenced, up to ")
     assert [command.split(" timeout=")[0] for command in finding.commands] == [
         "pcs resource update web1 op stop interval=0s"
     ]
-    assert [each.rule for each in report_on_drbd(stop="30s", fencing="dont-care").findings] == ["write-latency"]
+    assert [each.code for each in report_on_drbd(stop="30s", fencing="dont-care").findings] == ["write-latency"]
 
 
 def test_two_disks_wait_at_the_same_time():
@@ -108,8 +108,8 @@ def test_two_disks_wait_at_the_same_time():
 def test_a_queue_without_an_end_names_what_goes_down_with_it():
     told = report(disk(MULTIPATH.replace(wait_s=None, is_endless=True, setting="no_path_retry queue"), ISCSI))
     finding = told.findings[0]
-    assert (finding.rule, finding.severity) == ("storage-queue", "warning")
-    assert "a stop hangs in the kernel, and n1 is fenced with 1 other guest" in finding.message
+    assert (finding.code, finding.severity) == ("storage-queue", "warning")
+    assert "a stop hangs in the kernel, and n1 is fenced with 1 other guest" in finding.said
     assert finding.chain.startswith("no_path_retry queue; stop 90 s, then fencing ")
 
 
@@ -117,12 +117,12 @@ def test_a_hard_mount_wants_a_drill_from_any_node():
     hosts = [healthy.HOST.replace(disks=(disk(HARD),), drills=()) for _ in range(3)]
     finding, _ = healthy.report(*hosts).findings
     assert finding.chain == "nas:/export: NFS hard; no drill nfs-lost that passed"
-    assert [each.rule for each in healthy.report(*hosts[:2]).findings] == ["write-latency"]
+    assert [each.code for each in healthy.report(*hosts[:2]).findings] == ["write-latency"]
 
 
 def test_a_soft_mount_is_an_error():
     finding = report(disk(SOFT)).findings[0]
-    assert (finding.rule, finding.severity) == ("nfs-soft", "error")
+    assert (finding.code, finding.severity) == ("nfs-soft", "error")
     assert finding.chain == "nas:/export: NFS soft,timeo=600,retrans=2: error after 180 s without an answer"
 
 
@@ -163,8 +163,8 @@ def test_another_disk_by_the_same_name_is_found():
 def test_what_is_not_known_is_listed_and_not_guessed():
     lost = MULTIPATH.replace(wait_s=None, live_paths=None, setting="multipathd is not installed")
     told = report(disk(lost, ISCSI), disk(definition="/etc/kvmha/guests/web2.xml", why_unknown="rbd: not known"))
-    assert [each.rule for each in told.findings] == ["write-latency"]
-    assert {(each.subject, each.message) for each in told.unknown} >= {
+    assert [each.code for each in told.findings] == ["write-latency"]
+    assert {(each.subject, each.said) for each in told.unknown} >= {
         ("web1", "n1: vda: mpatha: time-outs not known: multipathd is not installed"),
         ("web2", "n1: vda: rbd: not known"),
     }
