@@ -96,7 +96,7 @@ def _query(access: NodeAccess, node: str, guest: str, limit: int) -> TaskList:
 def _name_node(work: UnfinishedWork, node: str) -> UnfinishedWork:
     """Return work that another node has noted, and that only goes on there."""
     remedy = join("; ", (advise(remedy.words, remedy.reason, node=node) for remedy in work.remedies))
-    return work.replace(remedy=remedy or f"on {node}: {work.remedy}")
+    return work.replace(remedy=remedy or f"on {node}: " + work.remedy)
 
 
 def _as_tasks(held: Iterable[Claim]) -> Iterator[Task]:

@@ -202,7 +202,7 @@ def _open_disk(host: Host, target: str, disk: Disk, size: int) -> GuestDisk:
         with held_disks.hold_disks(host, [disk]):
             disk, found = _try_to_open(host, target, disk)
     elif error := layers.find_zeroing_error(host, disk.path):
-        raise UserError(about(target, f"cannot write {disk.path}: {error}"))
+        raise UserError(about(target, f"cannot write {disk.path}: " + error))
     if found < size:
         raise UserError(about(target, f"{disk.image.label} is too small: {found} bytes (the backup has {size})"))
     return GuestDisk(target=target, disk=disk, size=found)

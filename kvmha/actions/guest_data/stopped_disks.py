@@ -76,7 +76,7 @@ def _refuse_unknown_kinds(guest: str, disks: Mapping[str, Disk]) -> None:
 def _refuse_writers(host: Host, guest: str) -> None:
     reason = guest_watch.obstacle(guest_watch.gather_snapshot(host, guest), guest)
     if reason:
-        raise ViewInterruptedError(guest, f"cannot be backed up here: {reason}")
+        raise ViewInterruptedError(guest, "cannot be backed up here: " + reason)
 
 
 @contextlib.contextmanager

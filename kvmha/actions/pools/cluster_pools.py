@@ -110,7 +110,7 @@ class ClusterPools:
                 raise UserError(
                     f"pool {storage.pool.name}: {use.percent:.0f} % full{f' on {use.node}' if use.node else ''}{more}",
                     f"expected {pools.FULL_PERCENT:.0f} % at most: see " + advise("kvmha pool list"),
-                    f"{PRUNE_NOW} deletes an unused disk",
+                    PRUNE_NOW + " deletes an unused disk",
                 )
 
     def plan(

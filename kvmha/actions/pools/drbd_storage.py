@@ -111,7 +111,7 @@ class DrbdStorage(PoolStorage):
         if not problems and self._is_in_maintenance:
             problems = ["the cluster is in maintenance mode, and would not start a new replica (end it first)"]
         if problems:
-            raise UserError(f"pool {self.pool.name}: {problems[0]}")
+            raise UserError(f"pool {self.pool.name}: " + problems[0])
 
     @functools.cached_property
     def _is_in_maintenance(self) -> bool:

@@ -26,4 +26,5 @@ def format_consoles(copy: GuestCopy) -> str:
     """Return the line on how a copy is reached."""
     command = advise(("kvmha", "guest", "console", copy.identity.name))
     has_screen = parse_tree(copy.xml).find("devices/graphics") is not None
-    return f"{copy.guest}: console on this node: {command}{f'; its screen: {command} --vnc' if has_screen else ''}"
+    screen = "; its screen: " + command + " --vnc" if has_screen else ""
+    return f"{copy.guest}: console on this node: " + command + screen

@@ -44,7 +44,7 @@ def gather_points(
     faults = [(node, fault, path) for node, fault, path in published if node in nodes and fault in TEXTS]
     if not faults:
         return ()
-    problems = "; ".join(f"{node}: {TEXTS[fault][0].format(path=path)}" for node, fault, path in faults)
+    problems = join("; ", (f"{node}: " + TEXTS[fault][0].format(path=path) for node, fault, path in faults))
     node, fault, path = faults[0]
     remedy = TEXTS[fault][1].format(node=node, path=path)
     if fault == unwritable_files.OUTDATED:

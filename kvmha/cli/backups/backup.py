@@ -43,7 +43,7 @@ def print_status(args: argparse.Namespace, host: Host) -> int:
         print(json.dumps({**values, "guests": rows, **more}, indent=2))
     else:
         lines = [format_state(state, now) for state in states] or ["no guest is backed up"]
-        lines += [f"{each.guest}: not backed up: {repository.format_foreign(each)}" for each in stored.foreign]
+        lines += [f"{each.guest}: not backed up: " + repository.format_foreign(each) for each in stored.foreign]
         lines += [*map(format_ahead, stored.ahead), *map(_format_repository, places)]
         if problem:
             lines.append(f"{known.settings.repository}: {problem}; the ages shown are from the cluster's own records")

@@ -110,7 +110,7 @@ def _overwrite(
     )
     if not args.dry_run:
         for note in (*restored.notes, with_remedy("restored", advise(f"kvmha guest start {guest}", "starts it"))):
-            report.step(f"{guest}: {note}")
+            report.step(about(guest, note))
     if restored.kept is not None:
         report.step(about(guest, restored.kept.describe()))
     paths = {disk.target: disk.path for disk in restored.disks}

@@ -57,7 +57,7 @@ def render_files(args: argparse.Namespace, host: Host) -> int:
     command = advise(("sh", script) if is_enough else ("kvmha", "cluster", "apply", args.description))
     if "libvirt/certificates.sh" in files:
         step = advise(("sh", f"{out}/libvirt/certificates.sh", "FOLDER"), "makes certificates")
-        print(f"for migrations: {step}; copy them to the nodes")
+        print("for migrations: " + step + "; copy them to the nodes")
     print(
         "next: copy the folder to every node, and run there as root: sh node.sh, then sh libvirt/setup.sh; "
         f"then on {first}: {password}" + command

@@ -144,7 +144,7 @@ def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, pla
     if lines and args.dry_run:
         print("as commands:")
         for line in lines:
-            print(f"    {line}")
+            print("    " + line)
     if not plan.to_do() and not plan.comparison.by_hand() and not files.differing:
         print("no differences")
 

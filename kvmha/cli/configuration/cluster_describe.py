@@ -23,7 +23,7 @@ def describe(args: argparse.Namespace, host: Host) -> int:
     if path:
         write_description(host, path, described, is_dry_run=args.dry_run)
         lines.append(f"{'would write' if args.dry_run else 'wrote'} {path}, with its passwords; only you can read it")
-        lines += [f"not described, and kept: {line}" for line in described.not_described]
+        lines += ["not described, and kept: " + line for line in described.not_described]
     elif not args.json:
         print(described.shown_text, end="")
     lines += [f"to correct: {error}" for error in described.errors]

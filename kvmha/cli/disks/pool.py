@@ -17,6 +17,7 @@ from kvmha.policy.disks.pool_state import PoolState
 from kvmha.policy.values.formats import format_bytes
 from kvmha.problem import WELL
 from kvmha.record import plain
+from kvmha.remedy import join
 
 if TYPE_CHECKING:
     from kvmha.host import Host
@@ -61,8 +62,8 @@ def _format_row(state: PoolState) -> tuple[str, ...]:
     if state.full_in_s is not None:
         full_in = pool_state.format_time_left(state.full_in_s) if state.full_in_s else "now"
     disks = f"{state.disks} ({state.unused_disks} unused)" if state.unused_disks else str(state.disks)
-    problems = "; ".join(f"{each.said} ({each.remedy})" if each.remedy else each.said for each in state.problems)
-    level = f"{state.level}: {problems}" if problems else state.level
+    problems = join("; ", map(str, state.problems))
+    level = f"{state.level}: " + problems if problems else state.level
     return state.name, state.kind, size, used, promised, full_in, disks, level
 
 

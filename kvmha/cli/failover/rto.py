@@ -54,7 +54,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
         output.print_wrapped(f"{entry.guest}: {entry.wait}" for entry in entries if entry.wait)
         output.print_wrapped(f"{entry.guest}: {saving}" for entry in entries for saving in entry.boot_savings)
         failed = (point for point in status.points if point.code == check_table.POINT and point.level != WELL)
-        output.print_wrapped(f"{point.said}; remedy: {point.remedy}" for point in failed)
+        output.print_wrapped(point.said + "; remedy: " + point.remedy for point in failed)
         report.finish()
     return PROMISE_BROKEN if any(entry.verdict in (BREAKS, UNKNOWN) for entry in entries) else 0
 

@@ -15,7 +15,7 @@ from kvmha.errors import UserError
 from kvmha.features.guests import add, power, remove, run_states, take, undo, update_definition
 from kvmha.host import Host
 from kvmha.record import plain
-from kvmha.remedy import advise
+from kvmha.remedy import advise, with_remedy
 
 FAILED = 1
 REFUSED = 2
@@ -179,9 +179,8 @@ def _remove(args: argparse.Namespace, host: Host, options: ChangeOptions, report
         _print_text(report, f"{name}: {'would be stopped and ' if is_dry_run else ''}removed{where}; its disks stay")
         if removal.pool_disks:
             back = "until then, " + advise(("kvmha", "guest", "add", removal.definition), "brings the guest back")
-            _print_text(
-                report, f"{', '.join(removal.pool_disks)}: kvmha pool prune deletes the data after 7 days ({back})"
-            )
+            note = f"{', '.join(removal.pool_disks)}: kvmha pool prune deletes the data after 7 days"
+            _print_text(report, with_remedy(note, back))
     report.finish(**plain(removal))
     return 0
 

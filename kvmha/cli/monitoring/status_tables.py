@@ -90,7 +90,7 @@ def _needs_person(point: Problem) -> bool:
 def _format_point(point: Problem, width: int) -> Text:
     """Return the text of a point; one line unless it needs a person."""
     if _needs_person(point):
-        return Text(f"{point.said}\nremedy: {point.remedy}" if point.remedy else point.said)
+        return Text(point.said + "\nremedy: " + point.remedy if point.remedy else point.said)
     text = point.said if len(point.said) <= width else point.summary or point.said
     return Text(textwrap.shorten(text, max(width, len(MORE)), placeholder=MORE))
 

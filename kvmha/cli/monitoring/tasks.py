@@ -14,6 +14,7 @@ from kvmha.nodes.access import NodeAccess
 from kvmha.policy.cluster.unfinished_work import describe
 from kvmha.policy.values.formats import format_duration
 from kvmha.record import plain
+from kvmha.remedy import with_remedy
 
 COLUMNS = ("started", "time", "node", "user", "command", "result")
 
@@ -40,7 +41,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     if not args.json:
         for work in found.unfinished:
             since = f", since {dates.format_local(work.since)}" if work.since else ""
-            print(_printable(f"unfinished{since}: {describe(work)}"))
+            print(_printable(f"unfinished{since}: " + describe(work)))
     sys.stdout.flush()
     for node, why in found.unreached.items():
         print(f"kvmha: {node}: cannot be asked, so its tasks are missing: {why}", file=sys.stderr)
@@ -58,7 +59,7 @@ def _format_row(task: tasks.Task, now: float) -> tuple[str, ...]:
         task.node,
         task.user,
         " ".join(filter(None, (task.verb, guests, task.details))),
-        f"{task.result} ({note})" if note else task.result,
+        with_remedy(task.result, note),
     )
     return tuple(map(_printable, cells))
 

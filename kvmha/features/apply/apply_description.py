@@ -34,7 +34,7 @@ from kvmha.nodes import own_name
 from kvmha.policy.cluster.claims import CHANGE, CONTROL
 from kvmha.policy.cluster.stopped_resources import StoppedResource
 from kvmha.record import Record
-from kvmha.remedy import advise, with_remedy
+from kvmha.remedy import advise, join, with_remedy
 from kvmha.store import decision_journal
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib
@@ -153,7 +153,7 @@ def _admit(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: ApplyOpt
     """Return a reason to refuse, with what the nodes lack and who would lose its room unless that is overridden."""
     lacks = () if reason else tuple(_find_node_objections(host, wanted, plan, options.warn))
     if lacks and not options.is_overridden:
-        reason = "\n".join((*lacks, "--override applies it anyway"))
+        reason = join("\n", (*lacks, "--override applies it anyway"))
     # Only a plan that is carried out counts as overridden.
     goes_on = options.is_overridden and not options.is_dry_run and not reason
     objections: tuple[str, ...] = ()
@@ -169,7 +169,7 @@ def _admit(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: ApplyOpt
     if goes_on:
         _log_overridden("cluster apply --override", [*lacks, *objections])
     elif objections and not options.is_overridden:
-        reason = "; ".join((*([reason] if reason else []), *objections, "--override applies it anyway"))
+        reason = join("; ", (*([reason] if reason else []), *objections, "--override applies it anyway"))
     return reason
 
 

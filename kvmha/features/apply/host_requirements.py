@@ -94,7 +94,8 @@ def survey_errors(description: ClusterDescription, node: Node, survey: HostSurve
     if version and description.uses_drbd and not version.startswith(f"{described}."):
         right = "8.4" if version.startswith("8.") else "9"
         remedy = f'write replication: {{version: "{right}"}}, or install the other module'
-        yield f"the kernel has DRBD {version}, and cluster.yaml has replication.version {described} ({remedy})"
+        problem = f"the kernel has DRBD {version}, and cluster.yaml has replication.version {described}"
+        yield with_remedy(problem, remedy)
 
 
 def _advise_program(survey: HostSurvey, program: str, package: str) -> str:

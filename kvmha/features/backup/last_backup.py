@@ -378,7 +378,7 @@ def _wait_for_stop(host: Host, guest: str, is_awake: Callable[[], bool] = lambda
         raise ViewError(
             guest,
             with_remedy(
-                f"the cluster has not stopped it: {obstacle}", advise(f"kvmha log --guest {guest}", "shows why")
+                "the cluster has not stopped it: " + obstacle, advise(f"kvmha log --guest {guest}", "shows why")
             ),
         )
     return any(looks)

@@ -127,7 +127,7 @@ def _take_over(operation: Operation, store: GuestStore, resource: Resource, plan
     move = _move_definition(store, planned)
     if not resource.params.get("config"):
         for message in takeover.release_domains(host, resource, planned.domain, online):
-            store.options.warn(f"{resource.id}: {message}")
+            store.options.warn(f"{resource.id}: " + message)
     return move
 
 

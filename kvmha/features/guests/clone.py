@@ -222,7 +222,7 @@ class _Cloning:
         not_renewed = self._report_identity(System(obstacle=obstacle), is_seeded=self._has_seed) if obstacle else ()
         if not self._has_seed and (reason := self._find_reason_to_stay_stopped([ADDRESSES])):
             self._options.report(
-                f"{self._name}: {'' if obstacle else 'unless cloud-init renews its addresses, it '}{reason}"
+                f"{self._name}: {'' if obstacle else 'unless cloud-init renews its addresses, it '}" + reason
             )
         return Clone(addition=Addition(guest=self._name, result="added"), not_renewed=not_renewed)
 

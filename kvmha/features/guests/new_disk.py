@@ -79,7 +79,7 @@ def find_disk(host: Host, new: NewGuest, described: ClusterDescription, cib: str
     else:
         disk = _check_disk(host, new, path, needed, is_overwritten)
     if not disk.is_file and (error := layers.find_zeroing_error(host, path)):
-        raise UserError(about(new.name, f"disk: {path}: {error}"))
+        raise UserError(about(new.name, f"disk: {path}: " + error))
     return disk.replace(source=image, resource=replicated)
 
 

@@ -12,6 +12,7 @@ from kvmha.features.incidents.store import Incident
 from kvmha.host import dates
 from kvmha.policy.recovery.outage_end import START, UNTIL_IT_RUNS
 from kvmha.policy.values.formats import format_seconds
+from kvmha.remedy import join
 
 UNTIL = "Counted until the service answers, or else the guest agent."
 ONLY_UNTIL_RUNS = "Counted until it runs; the time in which a guest boots is not included."
@@ -56,7 +57,7 @@ RECOVERY_HEAD = ("", "runs on", "away", "predicted", "limit")
 
 def render_text(incident: Incident) -> str:
     """Return the report as text."""
-    return "\n".join(_text_lines(incident)) + "\n"
+    return join("\n", _text_lines(incident)) + "\n"
 
 
 def _text_lines(incident: Incident) -> Iterator[str]:
@@ -73,7 +74,7 @@ def _text_lines(incident: Incident) -> Iterator[str]:
     yield from ("", f"Still unsafe at {format_clock(incident.until)[:-2]}")
     for point in incident.points:
         yield f"  {point.title} ({point.level}): {point.said}"
-        yield from (f"    {remedy}" for remedy in [point.remedy] if remedy)
+        yield from ("    " + remedy for remedy in [point.remedy] if remedy)
     if not incident.points:
         yield "  nothing"
     if incident.notes:

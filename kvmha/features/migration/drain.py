@@ -34,7 +34,7 @@ from kvmha.policy.migration.drain_plan import DrainGuest, DrainPlan, DrainTarget
 from kvmha.policy.migration_prediction import MigrationPrediction
 from kvmha.policy.migration_preflight import PreflightContext, judge_migration
 from kvmha.record import Record
-from kvmha.remedy import about, advise, with_remedy
+from kvmha.remedy import about, advise, join, with_remedy
 from kvmha.store import decision_journal
 from kvmha.tools import drbd
 from kvmha.tools.pacemaker import cib, crm_attribute
@@ -181,7 +181,7 @@ def plan_drain(
     if not context.is_dry_run:
         _record_plan(context.host, node, inputs, plan, refusals, is_forced=is_forced)
     if refusals and is_forced:
-        decision_journal.log_warning(f"{node}: drained with --override in spite of: {'; '.join(refusals)}")
+        decision_journal.log_warning(f"{node}: drained with --override in spite of: " + join("; ", refusals))
     chosen = {item.guest: predictions.get((item.guest, item.target)) for item in plan.items}
     return PlannedDrain(
         plan=plan,

@@ -28,6 +28,7 @@ from kvmha.policy.disks import pool_state, pool_users, thin_room
 from kvmha.policy.disks.pools import PoolDisk
 from kvmha.policy.guests import guest_state
 from kvmha.policy.guests.guest import GuestState
+from kvmha.remedy import with_remedy
 from kvmha.tools.block import thin_pools
 from kvmha.tools.block.dmsetup import PoolSpace
 from kvmha.tools.block.lvm import ThinPool
@@ -241,7 +242,9 @@ class _PoolGuard:
         remedy = (pool_state.MORE_ROOM["drbd"] if part == "data" else pool_state.MORE_METADATA).format(
             place=self._place
         )
-        sentence = f"pool {name}: {self._place} on {here} {problem} ({remedy}, or {pool_state.PRUNE_NOW})"
+        sentence = with_remedy(
+            f"pool {name}: {self._place} on {here} {problem}", remedy + ", or " + pool_state.PRUNE_NOW
+        )
         self._say(sentence)
         message = alert.Alert(kind="pool-full", subject=name, sentence=sentence, facts={"node": here})
         alert.send(self._host, message, seconds=measurement.ALERT_TIMEOUT_S)

@@ -48,7 +48,7 @@ def find_guest(home: HomeCluster, taken: Taken) -> HomeGuest:
     if guest.guest != taken.guest:
         rename = f"run kvmha guest rename {guest.guest} {taken.guest}"
         remedy = f"there, {rename if guest.is_held else f'stop it, {rename}, start it'}; then repeat this command"
-        raise UserError(about(taken.guest, f"is called {guest.guest} at {home.name} ({remedy})"))
+        raise UserError(about(taken.guest, f"is called {guest.guest} at {home.name}"), remedy)
     return guest
 
 

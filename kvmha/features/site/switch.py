@@ -124,7 +124,7 @@ def check_switch(standby: Standby, link: Link, names: Sequence[str], points: Ear
         name = replica.guest
         gets_earlier_point = points.is_given and is_done(replica)
         if not names and not gets_earlier_point and (reason := _find_reason_to_skip(link, guests, replica)):
-            say(f"{name}: {reason}")
+            say(f"{name}: " + reason)
             continue
         try:
             _refuse_given_up(replica)

@@ -127,7 +127,7 @@ def _why_not_running(snapshot: ClusterSnapshot, resource: Resource) -> str | Non
     if len(running) >= min(most, len({*places, *running})):
         # One that may run nowhere at all is down, unless its nodes were emptied or are gone.
         return why_not_started(snapshot, resource) if not running and most and _has_usable(snapshot) else None
-    return f"it does not run on {', '.join(idle)}: {why_not_started(snapshot, resource)}"
+    return f"it does not run on {', '.join(idle)}: " + why_not_started(snapshot, resource)
 
 
 def find_recovery_obstacle(snapshot: ClusterSnapshot, guest: Resource) -> str:

@@ -76,7 +76,7 @@ def make_points(reports: Mapping[str, RedundancyReport]) -> Iterator[Problem]:
         node = max(sorted(reports), key=lambda name: len(reports[name].dead_links))
         ends = tuple(sorted({end for _number, *pair in links for end in pair}))
         look = advise("corosync-cfgtool -s", "shows its address", node=node)
-        remedy = f"repair its cable, switch or firewall before the last link fails; {look}"
+        remedy = "repair its cable, switch or firewall before the last link fails; " + look
         yield Problem(code=LINKS, level=REDUCED, said=said, remedy=remedy, part="link", subjects=ends)
     if ending := [_describe(node, each.certificate) for node, each in sorted(reports.items()) if each.certificate]:
         said = f"{'; '.join(ending)}; after the end no guest migrates, and libvirt does not start"

@@ -163,7 +163,7 @@ def _write_count(host: Host, node: str, name: str, value: str) -> None:
 
 
 def _warn(entry: Entry, problem: str, remedy: str) -> None:
-    print(f"kvmha: warning: {entry.resource}: {problem} ({remedy})", file=sys.stderr, flush=True)
+    print(f"kvmha: warning: {entry.resource}: {problem} (" + remedy + ")", file=sys.stderr, flush=True)
 
 
 def _wait(host: Host, condition: Callable[[], bool]) -> None:
