@@ -7,7 +7,7 @@ the keys that scripts and stored files know: the record that holds its problems 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import Any, Final, Literal
 
 from kvmha.record import Record
 from kvmha.remedy import Remedy, about, remedies_of, with_remedy
@@ -117,11 +117,6 @@ class Problem(Record):
         if word := fields.pop("severity", "") or fields.pop("effect", ""):
             fields["level"] = LEVELS.get(word, UNKNOWN)
         return fields
-
-    if not TYPE_CHECKING:
-        # Goes with the name ProtectionPoint.
-        def __init__(self, **values):
-            super().__init__(**{"code" if key == "name" else key: value for key, value in values.items()})
 
     @property
     def remedies(self) -> tuple[Remedy, ...]:

@@ -20,7 +20,6 @@ from kvmha.policy.protection.records import (
     NOT_PROTECTED,
     ROOM,
     GuestProtection,
-    ProtectionPoint,
     ProtectionStatus,
 )
 from kvmha.policy.protection.resource_points import (
@@ -30,20 +29,14 @@ from kvmha.policy.protection.resource_points import (
     judge_resources,
     judge_room,
 )
-from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL
 
 __all__ = [
-    "BAD",
     "NOT_ASKED",
     "NOT_BACK",
     "NOT_PROTECTED",
-    "REDUCED",
     "ROOM",
     "NODE_REMEDIES",
-    "UNKNOWN",
-    "WELL",
     "GuestProtection",
-    "ProtectionPoint",
     "ProtectionStatus",
     "judge_protection",
     "list_cluster_guests",

@@ -16,9 +16,6 @@ if TYPE_CHECKING:
     from kvmha.policy.sites.site_status import SiteStatus
 
 
-ProtectionPoint = Problem
-"""Goes when its last user has: write ``kvmha.problem.Problem(code=...)``."""
-
 ROOM = "room"
 
 NOT_BACK = "it would not come back"
