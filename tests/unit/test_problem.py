@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import json
 import re
 
 import pytest
@@ -132,7 +133,7 @@ def test_a_problem_is_printed_with_its_subject_and_remedy_as_values():
     ],
 )
 def test_json_has_the_keys_of_its_reporter(keys, of_0_4):
-    written = plain(STANDBY, keys)
+    written = json.loads(json.dumps(plain(STANDBY, keys)))
     read = from_plain(Problem, written)
     assert written.items() >= {"said": "in standby", **of_0_4}.items()
     assert plain(read, keys).items() >= of_0_4.items()

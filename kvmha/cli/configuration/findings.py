@@ -46,19 +46,11 @@ def print_rules(rules: Iterable[Rule], *, as_json: bool) -> None:
 
 def _report_as_json(report: Report) -> dict[str, Any]:
     values: dict[str, Any] = plain(report)
-    unknown = _group_unknown(report).items()
+    unknown = report.group_unknown().items()
     values["unknown"] = [{"subject": subject, "said": reason, "rules": rules} for (subject, reason), rules in unknown]
     values["recovery"] = [{"node": node, **plain(recovery)} for node, recovery in report.recovery]
     values["errors"] = len(report.errors)
     return values
-
-
-def _group_unknown(report: Report) -> dict[tuple[str, str], list[str]]:
-    """Return the rules that could not check something, by its subject and the reason."""
-    rules: dict[tuple[str, str], list[str]] = {}
-    for each in report.unknown:
-        rules.setdefault((each.subject, each.said), []).append(each.code)
-    return rules
 
 
 def _report_lines(report: Report) -> Iterator[str]:
@@ -66,7 +58,7 @@ def _report_lines(report: Report) -> Iterator[str]:
         yield from _finding_lines(finding)
     if report.unknown:
         yield "not checked, for lack of facts:"
-        for (subject, reason), rules in _group_unknown(report).items():
+        for (subject, reason), rules in report.group_unknown().items():
             yield f"    {subject}: {reason} ({format_first(rules, RULES_SHOWN)})"
         yield ""
     yield from _recovery_lines(report)

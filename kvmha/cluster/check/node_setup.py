@@ -20,7 +20,7 @@ from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import DRBD_AGENTS
 from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.policy.values.formats import format_list
-from kvmha.problem import PROTECTION, Problem
+from kvmha.problem import PROTECTION, UNKNOWN, Problem
 from kvmha.remedy import advise, advise_step
 from kvmha.tools.packages.package_names import APT, REINSTALL
 
@@ -124,8 +124,8 @@ def _check_cluster_not_enabled(facts: Facts, node: NodeFacts) -> Iterator[Proble
 
 def _check_cold_start(facts: Facts) -> Iterator[Problem]:
     results = list(_check_cluster_not_enabled(facts))
-    yield from (result for result in results if not isinstance(result, Problem))
-    lacking = [result.subject for result in results if isinstance(result, Problem)]
+    yield from (result for result in results if result.level == UNKNOWN)
+    lacking = [result.subject for result in results if result.level != UNKNOWN]
     has_device = facts.ring is not None and facts.ring.quorum.device is not None
     if lacking and 2 * len(lacking) >= len(facts.node_names) + has_device:
         yield Problem(

@@ -73,6 +73,13 @@ class Report(Record):
         """The findings with which the configuration must not be used."""
         return tuple(finding for finding in self.findings if finding.severity == ERROR)
 
+    def group_unknown(self) -> dict[tuple[str, str], list[str]]:
+        """Return the rules that could not check something, by its subject and the reason."""
+        rules: dict[tuple[str, str], list[str]] = {}
+        for each in self.unknown:
+            rules.setdefault((each.subject, each.said), []).append(each.code)
+        return rules
+
 
 def not_known(subject: str, reason: str) -> Problem:
     """Return something that a rule could not check."""

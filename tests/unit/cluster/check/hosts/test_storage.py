@@ -173,7 +173,7 @@ def test_what_is_not_known_is_listed_and_not_guessed():
 def test_a_node_that_was_not_asked_is_named_once():
     facts = examples.facts("three")
     told = check_hosts(facts.replace(nodes=(facts.nodes[0].replace(host=healthy.HOST),)))
-    assert [each.subject for each in told.unknown] == ["n2", "n3"]
+    assert [subject for subject, _reason in told.group_unknown()] == ["n2", "n3"]
 
 
 @pytest.mark.parametrize(
