@@ -45,13 +45,8 @@ EFFECTS: dict[Level, str] = {
 
 LEVELS = {word: level for level, word in (*SEVERITIES.items(), *EFFECTS.items())}
 
-_COMMON = ("blocks", "remedies")
-POINT_KEYS = ("name", "level", "said", "remedy", "guests", "summary", "part", "subjects", "is_explained", *_COMMON)
-_OF_CHECKS = ("chain", "yaml", "commands", "by_hand", "is_assumed")
-FINDING_KEYS = ("rule", "severity", "area", "subjects", "said", *_OF_CHECKS, *_COMMON)
-POOL_KEYS = ("level", "said", "remedy", *_COMMON)
-GATE_KEYS = ("name", "is_open", "said", "remedy")
-BREACH_KEYS = ("rule", "subject", "said", "at")
+POINT_KEYS = ("name", "level", "said", "remedy", "guests", "summary", "part", "subjects", "is_explained",
+              "blocks", "remedies")  # fmt: skip
 CAUTION_KEYS = ("code", "severity", "subject", "said")
 PLACEMENT_KEYS = ("code", "subject", "place", "numbers", "said")
 PREFLIGHT_KEYS = ("code", "effect", "said", "numbers")

@@ -9,6 +9,10 @@ import re
 import pytest
 
 from kvmha import problem
+from kvmha.cluster.check.rule import FINDING_KEYS
+from kvmha.cluster.downtime.drill_records import BREACH_KEYS
+from kvmha.policy.disks.pool_state import POOL_KEYS
+from kvmha.policy.drills.drill_gates import GATE_KEYS
 from kvmha.policy.journal import decision_tags, decisions
 from kvmha.problem import Problem
 from kvmha.record import plain
@@ -123,10 +127,10 @@ def test_a_problem_is_printed_with_its_subject_and_remedy_as_values():
     ("keys", "of_0_4"),
     [
         (problem.POINT_KEYS, {"name": "standby", "level": "reduced", "remedy": UNDRAIN, "guests": [], "summary": ""}),
-        (problem.POOL_KEYS, {"level": "reduced", "remedy": UNDRAIN}),
-        (problem.FINDING_KEYS, {"rule": "standby", "severity": "warning", "area": "", "subjects": [], "chain": ""}),
-        (problem.GATE_KEYS, {"name": "standby", "is_open": False, "remedy": UNDRAIN}),
-        (problem.BREACH_KEYS, {"rule": "standby", "subject": "n2", "at": 0.0}),
+        (POOL_KEYS, {"level": "reduced", "remedy": UNDRAIN}),
+        (FINDING_KEYS, {"rule": "standby", "severity": "warning", "area": "", "subjects": [], "chain": ""}),
+        (GATE_KEYS, {"name": "standby", "is_open": False, "remedy": UNDRAIN}),
+        (BREACH_KEYS, {"rule": "standby", "subject": "n2", "at": 0.0}),
         (problem.CAUTION_KEYS, {"code": "standby", "severity": "warning", "subject": "n2"}),
         (problem.PLACEMENT_KEYS, {"code": "standby", "subject": "n2", "place": "", "numbers": {}}),
         (problem.PREFLIGHT_KEYS, {"code": "standby", "effect": "forbids a live move", "numbers": {}}),

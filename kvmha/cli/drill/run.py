@@ -16,7 +16,7 @@ from kvmha.features.drill import gated_run, preparation
 from kvmha.features.drill.preparation import Prepared
 from kvmha.features.drill.request import DrillRequest
 from kvmha.host import Host
-from kvmha.problem import GATE_KEYS
+from kvmha.policy.drills.drill_gates import GATE_KEYS
 from kvmha.record import plain
 
 NOT_PASSED = 1

@@ -7,12 +7,13 @@ import json
 import sys
 
 from kvmha.cli.messages import own_node
+from kvmha.cluster.downtime.drill_records import BREACH_KEYS
 from kvmha.errors import UserError
 from kvmha.features.drill import double_run
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
 from kvmha.nodes.members import read_node_names
-from kvmha.problem import BREACH_KEYS, Problem
+from kvmha.problem import Problem
 from kvmha.record import plain
 
 FOUND_OR_UNKNOWN = 1

@@ -12,8 +12,8 @@ from kvmha.features.update import handover, node_membership, report_page
 from kvmha.features.update import plan as update_plan
 from kvmha.host import Host
 from kvmha.nodes.access import NodeAccess
+from kvmha.policy.drills.drill_gates import GATE_KEYS
 from kvmha.policy.maintenance.update_run import STOPPED
-from kvmha.problem import GATE_KEYS
 from kvmha.record import plain
 
 OBSTRUCTED = 1

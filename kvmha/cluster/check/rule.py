@@ -14,7 +14,7 @@ from kvmha.cluster.facts.records import DESCRIPTION, Facts
 from kvmha.cluster.facts.ring import Ring
 from kvmha.policy.hosts.node_facts import NodeFacts
 from kvmha.policy.timing import Recovery
-from kvmha.problem import FINDING_KEYS, LEVELS, UNKNOWN, Blocked, Problem, Severity
+from kvmha.problem import LEVELS, UNKNOWN, Blocked, Problem, Severity
 from kvmha.record import Record
 from kvmha.remedy import advise
 from kvmha.tools.pacemaker.cib import Cib
@@ -31,6 +31,9 @@ SEVERITIES: tuple[Severity, ...] = (ERROR, WARNING, NOTE)
 RING = "corosync.conf"
 CIB = "the CIB"
 NODES = "the nodes"
+
+FINDING_KEYS = ("rule", "severity", "area", "subjects", "said", "chain", "yaml", "commands", "by_hand", "is_assumed",
+                "blocks", "remedies")  # fmt: skip
 
 
 class Rule(Record):

@@ -7,7 +7,7 @@ from typing import Final, Literal
 
 from kvmha.policy.recovery.failover_timeline import Moment
 from kvmha.policy.recovery.outage_end import OutageEnd
-from kvmha.problem import BREACH_KEYS, Problem
+from kvmha.problem import Problem
 from kvmha.record import MESSAGE_AS_SAID, Record
 
 BEGINS = "begins"
@@ -69,6 +69,8 @@ NODE_LOSS_DRILLS = frozenset(
     }
 )
 """The drills of the catalogue that lead to FENCED: they measure the outage after the loss of a node."""
+
+BREACH_KEYS = ("rule", "subject", "said", "at")
 
 
 class Drill(Record):

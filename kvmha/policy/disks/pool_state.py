@@ -11,7 +11,7 @@ from typing import Literal
 from kvmha.policy.disks.pools import FULL_PERCENT, PoolDisk, PoolUse
 from kvmha.policy.values.formats import format_age, format_bytes, format_count, format_first
 from kvmha.policy.values.units import DAY_S, HOUR_S
-from kvmha.problem import BAD, POOL_KEYS, REDUCED, UNKNOWN, WELL, Level, Problem
+from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, Level, Problem
 from kvmha.record import Record
 from kvmha.remedy import advise, join
 
@@ -38,6 +38,8 @@ MORE_METADATA = advise("lvextend --poolmetadatasize +SIZE {place}", place="on ea
 PRUNE_NOW = advise("kvmha pool prune NAME --now --confirm NAME", blanks=["NAME"])
 
 _MEASURE = advise("journalctl -u kvmha-pools", "shows why", condition="it is measured within a minute; if not,")
+
+POOL_KEYS = ("level", "said", "remedy", "blocks", "remedies")
 
 
 class PoolFill(Record):

@@ -31,6 +31,7 @@ BACKUP = "backup"
 WINDOW = "window"
 REACH = "reach"
 GATES = (NODES, QUORUM, ROOM, FENCING, DISKS, REST, DRILLS, MIGRATION, PLACE, BACKUP, WINDOW, REACH)
+GATE_KEYS = ("name", "is_open", "said", "remedy")
 
 
 class BackupState(Record):
