@@ -38,6 +38,7 @@ end date:
 interval:
   kvmha/actions/pools/folder_storage.py: 1
   kvmha/actions/sandbox/copy_group.py: 1
+  kvmha/alert/ledger.py: 2
   kvmha/alert/power_on.py: 2
   kvmha/alert/unfenced.py: 2
   kvmha/features/drill/context.py: 1

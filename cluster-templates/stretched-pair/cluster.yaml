@@ -85,3 +85,6 @@ floating_ips:
     cidr_netmask: 24
     nic: br0
     follows: web1
+
+# Who gets alerts. Without this field, status is reduced; "notify: none" says that you want none.
+# notify: {mail: [operators@example.org], smtp: {host: mail.example.org}}

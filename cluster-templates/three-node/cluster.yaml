@@ -202,7 +202,16 @@ floating_ips:
     nic: br0
     follows: db1
 
-# Whoever is to be told what happens.
+# Who gets alerts: one for each cause, and one when it is over.
+notify:
+  mail: [operators@example.org]
+  smtp: {host: 10.77.0.1, tls: "off"}
+  # With a login: {host: mail.example.org, sender: cluster@example.org, user: kvmha, password_file: /etc/kvmha/smtp.key}
+  # webhooks:
+  #   - {url: "https://chat.example.org/hook", token: sesame}
+  #   - {url_file: /etc/kvmha/pager.url, token_file: /etc/kvmha/pager.key}
+
+# Programs of your own that Pacemaker calls on each event.
 alerts:
   - name: mail
     path: /usr/share/pacemaker/alerts/alert_smtp.sh.sample

@@ -43,6 +43,12 @@ class Alert(Record):
     """The same as HTML, attached to mails."""
     title: str = ""
     """The subject of its mails, if its kind and subject are not to be that."""
+    is_detail: bool = False
+    """A cause says the same, so the recipients of cluster.yaml do not get it."""
+    is_counted: bool = True
+    """Whether the limits of alert.conf may hold it back."""
+    is_once: bool = False
+    """Its sender never repeats it, so one like it is news at any time."""
 
 
 def tell(host: Host, kind: str, subject: str, sentence: str) -> None:
@@ -93,24 +99,6 @@ def send(
     return tuple(delivered)
 
 
-def send_message(
-    host: Host, subject: str, text: str, *, html: str = "", kind: str = "report", seconds: float = 60.0
-) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Send what is no alarm by mail and webhook; return whom it reached, and why others failed. Never raises.
-
-    No limit holds it back, and neither the journal nor a program gets it. Without a recipient both are empty.
-    """
-    from kvmha.alert import channels
-    from kvmha.tools import alert_conf
-
-    title = make_readable(subject)
-    text, html = ("".join(map(_make_letter_readable, each)) for each in (text, html))
-    message = Alert(kind=kind, subject=title, title=title, sentence=text, page=html)
-    configured = alert_conf.read_channels(host)
-    delivered, failed = channels.deliver(host, message, configured, 0, seconds=seconds)
-    return delivered, (*configured.mistakes, *failed)
-
-
 def _make_alert_readable(alert: Alert) -> Alert:
     facts = {make_readable(name): make_readable(value) for name, value in alert.facts.items()}
     return alert.replace(
@@ -123,12 +111,12 @@ def _make_alert_readable(alert: Alert) -> Alert:
     )
 
 
-def make_readable(text: str) -> str:
-    """Return a text that can be written anywhere: at most MAX_TEXT_LENGTH letters, no control characters but line ends.
+def make_readable(text: str, most: int = MAX_TEXT_LENGTH) -> str:
+    """Return a text that can be written anywhere: at most ``most`` letters, no control characters but line ends.
 
     Pacemaker passes output of programs on, which may not be UTF-8; such bytes become U+FFFD.
     """
-    return "".join(map(_make_letter_readable, text[:MAX_TEXT_LENGTH]))
+    return "".join(map(_make_letter_readable, text[:most]))
 
 
 def _make_letter_readable(letter: str) -> str:

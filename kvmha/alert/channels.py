@@ -1,4 +1,4 @@
-"""Send alerts by mail and webhook, as /etc/kvmha/alert.conf says, and limit how many.
+"""Send alerts by mail and webhook, as cluster.yaml and alert.conf say, and limit how many.
 
 Alerts that are held back are counted: the next one of the same kind and subject has their number, or else the summary
 at the end of the hour (``held_back``). The system's journal has every alert.
@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import functools
 
+from kvmha.alert import transports
 from kvmha.host import CommandError
 from kvmha.policy.cluster.secret_names import hide_addresses
 from kvmha.policy.values.units import HOUR_S
@@ -16,11 +17,12 @@ from kvmha.record import plain
 from kvmha.remedy import printed_remedies
 from kvmha.store.file_row import File
 from kvmha.store.files import PACEMAKER_SENT_ALERTS, SENT_ALERTS
-from kvmha.tools.alert_conf import Channels, ascii_address, is_address, is_url
+from kvmha.tools.alert_conf import Channels, Recipients, Relay, Webhook, ascii_address, is_address, is_url
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from email.message import EmailMessage
     from typing import Any
 
     from kvmha.alert import Alert
@@ -44,9 +46,12 @@ LOCK_TIMEOUT_S = 2.0
 
 URGENT_KINDS = (
     "boot-loop",
+    "cluster-down",
+    "disk-failed",
     "double-run",
     "drbd-split-brain",
     "fencing-failed",
+    "host-down",
     "incident",
     "node-lost",
     "node-not-fenced",
@@ -71,6 +76,7 @@ def with_recipient(configured: Channels, text: str) -> Channels:
         parts = [cleaned]
     invalid = [part for part in parts if not (is_address(part) or is_url(part))]
     return configured.replace(
+        described=Recipients(),
         mail=tuple(part for part in parts if is_address(part) and part not in configured.mail),
         webhooks=tuple(part for part in parts if is_url(part) and part not in configured.webhooks),
         mistakes=tuple(
@@ -212,9 +218,15 @@ def send(
 
     Never raises.
     """
+    if alert.is_detail:
+        channels = channels.replace(described=Recipients())
     if channels.is_empty:
         return (), channels.mistakes
-    is_told, held_back = check_rate(host, alert, channels, recipient=recipient, event=event)
+    if not alert.is_counted:
+        delivered, failed = deliver(host, alert, channels, 0, seconds=seconds)
+        return delivered, (*channels.mistakes, *failed)
+    limits = channels.replace(repeat_s=0.0) if alert.is_once else channels
+    is_told, held_back = check_rate(host, alert, limits, recipient=recipient, event=event)
     if not is_told:
         return (), channels.mistakes
     delivered, failed = deliver(host, alert, channels, held_back, seconds=seconds)
@@ -230,16 +242,17 @@ def deliver(
     deadline = host.now() + seconds
     delivered: list[str] = []
     failed: list[str] = []
-    tasks: list[tuple[Callable[[Host, Alert, str, int, float], None], str]]
-    tasks = [(_send_mail, address) for address in channels.mail]
-    tasks += [(_send_webhook, url) for url in channels.webhooks]
-    for number, ((deliver_one, destination), name) in enumerate(zip(tasks, name_channels(channels)), 1):
+    described = channels.described
+    tasks = [functools.partial(_send_mail, None, address) for address in channels.mail]
+    tasks += [functools.partial(_send_mail, described.smtp, address) for address in described.mail]
+    tasks += [functools.partial(_send_webhook, hook) for hook in _list_webhooks(channels)]
+    for number, (deliver_one, name) in enumerate(zip(tasks, name_channels(channels)), 1):
         remaining = share_time(deadline - host.now(), is_last=number == len(tasks))
         if remaining <= 0:
             failed.append(f"{name}: not sent: no time left")
             continue
         try:
-            deliver_one(host, alert, destination, held_back, min(CHANNEL_TIMEOUT_S, remaining))
+            deliver_one(host, alert, held_back, min(CHANNEL_TIMEOUT_S, remaining))
             delivered.append(name)
         except (CommandError, OSError, ValueError) as error:
             failed.append(f"{name}: {error}")
@@ -253,20 +266,28 @@ def share_time(remaining_s: float, *, is_last: bool) -> float:
 
 def name_channels(channels: Channels) -> tuple[str, ...]:
     """Return a name for each address, then for each webhook, whose URL may hold a secret."""
-    return (*(f"mail {address}" for address in channels.mail), *("webhook" for _ in channels.webhooks))
+    addresses = (*channels.mail, *channels.described.mail)
+    return (*(f"mail {address}" for address in addresses), *("webhook" for _ in _list_webhooks(channels)))
 
 
-def _send_mail(host: Host, alert: Alert, address: str, held_back: int, timeout: float) -> None:
-    # -t takes the recipient from the header; -i lets a line be a single dot (sendmail(8)).
-    host.run("sendmail", "-i", "-t", given=render_mail(host, alert, address, held_back), timeout=timeout)
+def _list_webhooks(channels: Channels) -> tuple[Webhook, ...]:
+    return (*(Webhook(url=url) for url in channels.webhooks), *channels.described.webhooks)
 
 
-def render_mail(host: Host, alert: Alert, address: str, held_back: int) -> str:
-    """Return the mail."""
+def _send_mail(relay: Relay | None, address: str, host: Host, alert: Alert, held_back: int, timeout: float) -> None:
+    mail = _make_mail(host, alert, address, held_back)
+    if relay is None:
+        transports.run_sendmail(host, mail, timeout)
+    else:
+        transports.relay_mail(host, relay, mail, timeout)
+
+
+def _make_mail(host: Host, alert: Alert, address: str, held_back: int) -> EmailMessage:
+    from email import policy
     from email.message import EmailMessage
     from email.utils import formatdate
 
-    mail = EmailMessage()
+    mail = EmailMessage(policy.default.clone(cte_type="7bit"))
     mail["To"] = ascii_address(address)
     title = alert.title or f"{_own_name(host)}: {alert.kind} {alert.subject}"
     mail["Subject"] = " ".join(f"[kvmha] {title}".split())
@@ -280,44 +301,11 @@ def render_mail(host: Host, alert: Alert, address: str, held_back: int) -> str:
     if alert.page:
         name = alert.kind if alert.title else f"{alert.kind}-{alert.subject}"
         mail.add_attachment(alert.page, subtype="html", filename=f"{name}.html")
-    return mail.as_string()
+    return mail
 
 
-def _send_webhook(host: Host, alert: Alert, url: str, held_back: int, timeout: float) -> None:
-    import http.client
-    import urllib.error
-    import urllib.parse
-    import urllib.request
-
-    request = urllib.request.Request(
-        url,
-        data=render_payload(host, alert, held_back).encode(),
-        headers={"Content-Type": "application/json", "User-Agent": "kvmha"},
-        method="POST",
-    )
-
-    class Unmoved(urllib.request.HTTPRedirectHandler):
-        """A redirected POST would go on as a GET, without the alert."""
-
-        def redirect_request(self, *_args: object) -> None:
-            return None
-
-    def send_request() -> None:
-        try:
-            with urllib.request.build_opener(Unmoved).open(request, timeout=timeout) as answer:
-                answer.read(1024)
-        except urllib.error.HTTPError as error:
-            error.close()
-            location = error.headers.get("Location", "") if 300 <= error.code < 400 else ""
-            remedy = f" (use {urllib.parse.urljoin(url, location)} instead)" if location else ""
-            raise OSError(f"answered {error.code} {error.reason}{remedy}") from None
-        except urllib.error.URLError as error:
-            raise OSError(str(error.reason)) from None
-        except http.client.HTTPException as error:
-            raise OSError(f"not a web server: {str(error).strip() or type(error).__name__}") from None
-
-    # The timeout above does not cover the lookup of the host's name.
-    host.call_with_timeout(send_request, what="the webhook", timeout=timeout)
+def _send_webhook(webhook: Webhook, host: Host, alert: Alert, held_back: int, timeout: float) -> None:
+    transports.post(host, webhook, render_payload(host, alert, held_back), timeout)
 
 
 def render_payload(host: Host, alert: Alert, held_back: int) -> str:

@@ -137,7 +137,12 @@ def run(environ: Mapping[str, str], host: Host) -> int:
         event = ".".join(environ.get(f"CRM_alert_timestamp_{part}", "") for part in ("epoch", "usec")).strip(".")
         recipient = environ.get("CRM_alert_recipient", "")
         alert.send(
-            host, event_alert, seconds=deadline - host.now(), recipient=recipient, event=event, failures=failures
+            host,
+            event_alert.replace(is_detail=True),
+            seconds=deadline - host.now(),
+            recipient=recipient,
+            event=event,
+            failures=failures,
         )
     for reason in failures:
         print(f"kvmha: not sent: {reason}", file=sys.stderr, flush=True)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+
 from kvmha import alert
 from kvmha.alert import silent_devices
 from kvmha.errors import UserError
@@ -41,7 +43,10 @@ class UnfencedAlerts:
         if not self._told.issuperset(due):
             self._told.update(due)
             here = own_name(self._host, [node.name for node in status.nodes])
-            alert.tell(self._host, KIND, ", ".join(due), _describe(status, due, here))
+            message = alert.Alert(kind=KIND, subject=", ".join(due), sentence=_describe(status, due, here))
+            failures: list[str] = []
+            if alert.send(self._host, message, seconds=30.0, failures=failures) and not failures:
+                _note_in_ledger(self._host, due)
 
     def _has_silent_devices(self, node: str) -> bool:
         """Tell whether nothing answers that could fence a node; that is tried once for each loss."""
@@ -49,6 +54,17 @@ class UnfencedAlerts:
         if loss not in self._is_silent and self._host.wall_clock() - self._lost_at[node] >= PROBE_AFTER_S:
             self._is_silent[loss] = _probe_devices(self._host, node)
         return self._is_silent.get(loss, False)
+
+
+def _note_in_ledger(host: Host, nodes: list[str]) -> None:
+    """Spare people the watch's alert for the same cause, and have it say when that is over."""
+    with contextlib.suppress(CommandError, ImportError):
+        from kvmha.alert import ledger
+        from kvmha.policy.protection.alarms import HOST_DOWN, NOT_FENCED, Notice
+
+        known = ledger.query(host)
+        told = (Notice(kind=HOST_DOWN, subjects=(node,), said=f"{node} is lost", stage=NOT_FENCED) for node in nodes)
+        ledger.publish(host, known.replace(alarms=(*known.alarms, *told)))
 
 
 def _probe_devices(host: Host, node: str) -> bool:

@@ -1,4 +1,4 @@
-"""kvmha alerts: the alerts that were held back, because too many came at once."""
+"""kvmha alerts: a test of the alerts, and those that were held back, because too many came at once."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from kvmha.alert import held_back
 from kvmha.cli import output
 from kvmha.cli.arguments import add_change_options
 from kvmha.host import Host
+from kvmha.record import plain
 from kvmha.tools import alert_conf
 
 if TYPE_CHECKING:
@@ -23,9 +24,11 @@ def add(subparsers: Any) -> None:
     parser = subparsers.add_parser(
         "alerts",
         description="Show the alerts that this node has held back from mail and webhooks, by kind and subject. Exit "
-        "code 0: done; 1: with --tell, a recipient could not be reached.",
+        "code 0: done; 1: with --test or --tell, a recipient could not be reached.",
     )
-    parser.add_argument(
+    acts = parser.add_mutually_exclusive_group()
+    acts.add_argument("--test", action="store_true", help="send a test from each node to all its recipients")
+    acts.add_argument(
         "--tell",
         action="store_true",
         help="send them in one message, and forget them (kvmha-alerts.timer does so every hour)",
@@ -35,7 +38,9 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace, host: Host) -> int:
-    """Print the alerts that are held back, or send them."""
+    """Print the alerts that are held back, or send them, or a test."""
+    if args.test:
+        return _run_test(args, host)
     counts = held_back.count_all(host)
     delivered, failed = held_back.send_summary(host) if args.tell and not args.dry_run else ((), ())
     planned = held_back.list_channels(host) if args.tell and args.dry_run else ()
@@ -49,3 +54,16 @@ def run(args: argparse.Namespace, host: Host) -> int:
             print(mistake)
     output.start_report(args).finish(held_back=counts, told=(*delivered, *planned), failed=failed, mistakes=mistakes)
     return UNDELIVERED if failed else 0
+
+
+def _run_test(args: argparse.Namespace, host: Host) -> int:
+    from kvmha.alert import trial
+
+    report = output.start_report(args)
+    trials = trial.send_tests(host, is_dry_run=args.dry_run)
+    for each in () if args.json else trials:
+        for label, texts in (("would send" if args.dry_run else "sent", each.told), ("not sent", each.failed)):
+            for text in texts:
+                print(f"{each.node}: {label}: {text}")
+    report.finish(tests=plain(trials))
+    return UNDELIVERED if any(each.failed for each in trials) else 0

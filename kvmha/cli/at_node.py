@@ -14,6 +14,7 @@ from kvmha.remedy import about
 from kvmha.store.decoding import from_plain
 
 CALLS = {
+    "alerts-test": "kvmha.alert.trial",
     "backup-from-snapshot": "kvmha.features.backup.peer_backup",
     "backup-give-back": "kvmha.features.backup.last_backup",
     "backup-last": "kvmha.features.backup.last_backup",

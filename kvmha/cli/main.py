@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 VERBS = {
     "adopt": "give the shell agents' guests and addresses to kvmha's agents while they run",
-    "alerts": "show or send the alerts that were held back",
+    "alerts": "test the alerts, or show those that were held back",
     "backup": "back up guests, and show how old their backups are",
     "balance": "take guests to the nodes that they prefer, or relieve a node that is short of processors",
     "cluster": "set up, check and change a cluster from its cluster.yaml",

@@ -68,6 +68,11 @@ LEFT_DISK_MARKS = Private(
 DEFINITIONS_SEAL = Private(place="kvmha-definitions-1", content="the seal of the node's copy of the definitions")
 DRBD_SECRET = Private(place="kvmha-drbd-secret", content="how far DRBD's secret is: `STATE:FINGERPRINT`")
 STALLED_RESYNCS = Private(place="kvmha-stalled-resyncs", content="on the receiving node: `RESOURCE:PAUSED_BY`")
+ALERT_LEDGER = Private(
+    place="kvmha-alerted", content="the alerts that are not over", record="Ledger", format=1, zlib_level=6
+)
+DUE_ALERTS = Private(place="kvmha-due-alerts", content="since when alerts wait", record="Waits", format=1, zlib_level=6)
+DRILL_TIMES = Private(place="kvmha-drill", content="when its last drill ran", record="Drill", format=1, zlib_level=6)
 START_WAIT = Private(place="kvmha-waits-", content="for whom a guest waits: `SINCE GUEST,GUEST`")
 BOOTING = Private(place="kvmha-booting", content="guests that have not answered yet: `GUEST,AWAITED,UNTIL`")
 SERVICE_RESTARTS = Private(place="kvmha-restarts-", content="restarts of a guest for its service")
@@ -97,6 +102,7 @@ LEVEL_TESTS = Permanent(
     place="kvmha-fence-levels", content="tests of its own fencing", record="dict", format=1, format_key="version"
 )
 LAST_FENCING = Permanent(place="kvmha-fenced", content="when it was last fenced, and with which options")
+ALERT_TEST = Permanent(place="kvmha-alert-test", content="whether its last test alert has arrived")
 UPS_STANDBY = Permanent(place="kvmha-ups-standby", content="since when it is in standby for its UPS")
 
 # DRBD's monitors use these, so its agent has their names without this table.

@@ -20,6 +20,16 @@ LOCK = "a lock"
 CLUSTER_YAML = File(place=f"{ETC}/cluster.yaml", content="optional; overrides the description in the cluster")
 SITE_YAML = File(place=f"{ETC}/site.yaml", content="a single machine as a standby site")
 ALERT_CONF = File(place=f"{ETC}/alert.conf", content="where alerts go")
+NOTIFY = File(
+    place=f"{ETC}/notify.json",
+    content="`notify` of `cluster.yaml`",
+    record="Recipients",
+    is_secret=True,
+    unreadable=REFUSE,
+    remedy="run kvmha cluster setup again",
+    omits_empty=True,
+    ends_line=True,
+)
 ALERT_PROGRAMS = File(place=f"{ETC}/alert.d/", content="programs that get each alert")
 BACKUP_KEY = File(place=f"{ETC}/backup.key", content="the password of the backups", is_secret=True)
 DRILL_CONF = File(place=f"{ETC}/drill.conf", content="conditions of drills", unreadable=REFUSE)

@@ -1,6 +1,6 @@
-"""/etc/kvmha/alert.conf: who gets alerts by mail and webhook, and how many.
+"""Who gets alerts by mail and webhook, and how many: notify of cluster.yaml, as setup has installed it, and alert.conf.
 
-The file has one setting to a line::
+/etc/kvmha/alert.conf has one setting to a line::
 
     mail ops@example.org
     webhook https://chat.example.org/hook
@@ -12,8 +12,9 @@ The file has one setting to a line::
 
 from __future__ import annotations
 
+from kvmha.errors import UserError
 from kvmha.record import Record
-from kvmha.store.files import ALERT_CONF
+from kvmha.store.files import ALERT_CONF, NOTIFY
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -22,12 +23,53 @@ if TYPE_CHECKING:
 DEFAULT_REPEAT_S = 600.0
 DEFAULT_MOST = 20
 
+SMTP_PORTS = {"starttls": 587, "implicit": 465, "off": 25}
+
+
+class Relay(Record):
+    """An SMTP server that takes mails."""
+
+    host: str
+    tls: str = "starttls"
+    port: int | None = None
+    sender: str | None = None
+    user: str | None = None
+    password: str | None = None
+    password_file: str | None = None
+
+
+class Webhook(Record):
+    """A URL that takes JSON, with a login, a token, or neither."""
+
+    url: str | None = None
+    url_file: str | None = None
+    user: str | None = None
+    password: str | None = None
+    password_file: str | None = None
+    token: str | None = None
+    token_file: str | None = None
+
+
+class Recipients(Record):
+    """The field notify of cluster.yaml."""
+
+    mail: tuple[str, ...] = ()
+    smtp: Relay | None = None
+    webhooks: tuple[Webhook, ...] = ()
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no alerts are wanted."""
+        return not (self.mail or self.webhooks)
+
 
 class Channels(Record):
     """The recipients, and the limits."""
 
     mail: tuple[str, ...] = ()
     webhooks: tuple[str, ...] = ()
+    described: Recipients = Recipients()
+    """Those of cluster.yaml, beside these of alert.conf."""
     repeat_s: float = DEFAULT_REPEAT_S
     most: int = DEFAULT_MOST
     mistakes: tuple[str, ...] = ()
@@ -36,7 +78,7 @@ class Channels(Record):
     @property
     def is_empty(self) -> bool:
         """Whether there is no recipient."""
-        return not (self.mail or self.webhooks)
+        return not (self.mail or self.webhooks) and self.described.is_empty
 
 
 def parse_channels(text: str) -> Channels:
@@ -100,7 +142,20 @@ def is_url(text: str) -> bool:
 
 
 def read_channels(host: Host) -> Channels:
-    """Return the channels that this machine's configuration has."""
+    """Return the channels that this machine's configuration has. One that both files name counts once."""
+    channels = _read_conf(host)
+    try:
+        described = NOTIFY.read(host, Recipients) or Recipients()
+    except UserError as error:
+        return channels.replace(mistakes=(*channels.mistakes, str(error)))
+    return channels.replace(
+        mail=tuple(address for address in channels.mail if address not in described.mail),
+        webhooks=tuple(url for url in channels.webhooks if all(url != hook.url for hook in described.webhooks)),
+        described=described,
+    )
+
+
+def _read_conf(host: Host) -> Channels:
     try:
         return parse_channels(host.read_user_text(ALERT_CONF.path))
     except FileNotFoundError:
@@ -117,4 +172,4 @@ def find_mistakes(host: Host) -> tuple[str, ...]:
     except (FileNotFoundError, PermissionError):
         return ()
     except OSError:
-        return read_channels(host).mistakes
+        return _read_conf(host).mistakes

@@ -281,6 +281,8 @@ def test_node_sh_puts_the_files_in_place_once(wanted, rendered, tmp_path):
     (etc / "chrony").mkdir()
     (etc / "chrony/chrony.conf").write_text("confdir /etc/chrony/conf.d\n")
     (etc / "hosts").write_text("127.0.0.1 localhost\n")
+    (etc / "passwd").write_text("root:x:0:0::/root:/bin/sh\n")
+    (etc / "group").write_text("haclient:x:113:\n")
     (etc / "sysctl.d").mkdir()
     (etc / "sysctl.d/60-kvmha.conf").write_text("mine\n")
     script = 'hostname "$1" && mount --bind "$2" /etc && mount -t tmpfs x /var/log && mount -t tmpfs x /sys'

@@ -15,12 +15,14 @@ import pytest
 from kvmha.host import Host
 from kvmha.lab.kvmha_package import with_agents
 from kvmha.lab.plan import make_plan
-from tests.lab import new_hosts, package_archive, typed_page
+from tests.lab import mail_server, new_hosts, package_archive, typed_page
 from tests.lab.fresh_cluster import newest
 from tests.lab.new_hosts import open_log, type_in
 from tests.lab.story_lab import StoryLab
 
 DISK = "/dev/san1"
+
+NOTIFY = f"notify:\n  mail: [ops@example.org]\n  smtp:\n    host: {{}}\n    port: {mail_server.PORT}\n    tls: off\n"
 
 WELL_WITHIN_S = 180.0
 """Seconds for the timers to note that a node is back."""
@@ -169,13 +171,21 @@ def test_getting_started_leads_from_bare_hosts_to_a_fenced_cluster(bare, started
 
 @pytest.mark.slow(rare="the page's variant with a shared device; the pair with DRBD types its main way")
 @pytest.mark.usefixtures("started")
-def test_getting_started_leads_to_a_guest_that_survives_a_power_cut_and_ends_at_well(bare, checkout, log):
+def test_getting_started_leads_to_a_guest_that_survives_a_power_cut_and_ends_at_well(bare, checkout, log, tmp_path):
     for title in ("With a shared device", "6. Cut the power"):
         assert type_in(bare, read_section(checkout, "getting-started", title), log) == []
     make_disk_again(bare, "n1", "n2")
     log.write(run(bare, "n1", "kvmha migrate web1 n1"))
     log.write(run(bare, "n1", "kvmha drill run power-cut --node n2 --destructive --confirm n2"))
     make_disk_again(bare, "n2", "n1")
+    assert "nobody is told of a failure" in run(bare, "n1", "kvmha status", ok=(1,))
+    bare.write_file("n1", "/root/notified.yaml", read_description(checkout) + NOTIFY.format(bare.plan.watch_address))
+    with mail_server.serve(bare, tmp_path) as (inbox, _recipients):
+        log.write(run(bare, "n1", "kvmha cluster setup notified.yaml"))
+        assert sorted(mail["Subject"] for mail in inbox.read()) == ["[kvmha] test from n1", "[kvmha] test from n2"]
+    assert run(bare, "n2", "stat --format=%G:%a /etc/kvmha/notify.json") == "haclient:640\n"
+    for node in ("n1", "n2"):
+        run(bare, node, "rm /etc/kvmha/notify.json")
     for _ in bare.host.poll(WELL_WITHIN_S, 10.0):
         status = run(bare, "n1", "kvmha status", ok=(0, 1))
         if status.startswith("demo  well"):

@@ -23,8 +23,8 @@ pytestmark = [
 
 GUEST = "rec1"
 
-OF_THE_LAB = {("fencing", "reduced"), ("pools", "reduced")}
-"""No node has been switched off in a test, and the pool is as full as this machine's disk."""
+OF_THE_LAB = {("fencing", "reduced"), ("pools", "reduced"), ("alerts", "reduced")}
+"""No node has been switched off in a test, nobody gets alerts, and the pool is as full as this machine's disk."""
 
 
 @pytest.fixture

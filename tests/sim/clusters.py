@@ -85,6 +85,9 @@ def share_folder(world, names, path=SHARED):
 
 def start_cluster(world, text):
     """Give the hosts of a cluster.yaml its files, switch them on, apply it, and prove its fencing."""
+    if "\nnotify:" not in text:
+        # Without this, or a test of its alerts, status never says well.
+        text = text.replace("\nnodes:", "\nnotify: none\nnodes:", 1)
     description = cluster_yaml.parse(text, "cluster.yaml")
     files = render.render(description, "cib")
     nodes = [world.nodes[node.name] for node in description.nodes]

@@ -68,7 +68,7 @@ class NodeHost(Host):
     def which(self, program):
         if self.node.find_program(program):
             return program if "/" in program else f"/usr/bin/{program}"
-        return None
+        return self.node.find_own_program(program)
 
     def _spawn(self, argv, env, streams):
         base = os.path.basename(argv[0])

@@ -175,11 +175,16 @@ class Node(Parts):
             return programs.PROGRAMS["sh"]
         return programs.PROGRAMS.get(name) or programs.PROGRAMS.get(base)
 
+    def find_own_program(self, name):
+        """Return the path of a script that a story has put there, or None."""
+        path = f"{OWN_PROGRAMS}/{name}"
+        return path if "/" not in name and self.files.find(path) else None
+
     def spawn(self, argv, *, env=None, parent=None, given="", streams=None, play=None):
         """Start a program, and return its process; ``out`` and ``err`` of that collect what it prints."""
         assert self.is_up, f"{self.name} is off, and cannot run {argv}"
-        if not (play or self.find_program(argv[0])) and self.files.find(f"{OWN_PROGRAMS}/{argv[0]}"):
-            argv = (f"{OWN_PROGRAMS}/{argv[0]}", *argv[1:])
+        if not (play or self.find_program(argv[0])) and (own := self.find_own_program(argv[0])):
+            argv = (own, *argv[1:])
         start_s = 0.0 if play else self.world.part(Pace).program_s
         play = play or self.find_program(argv[0])
         if play is None:

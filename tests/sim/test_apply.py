@@ -161,7 +161,7 @@ def test_by_ssh_nothing_is_written_unless_all_nodes_can_be_set_up():
 def test_a_new_pool_is_a_difference_although_no_resource_changes():
     world = applied()
     describe(world, "guests:", f"pools: [{{name: nas, folder: {SHARED}}}]\nguests:")
-    assert "new: settings of kvmha" in unchanged(world, DIFF, rc=1)
+    assert "changed: settings of kvmha" in unchanged(world, DIFF, rc=1)
     assert json.loads(world.kvmha("n1", f"{APPLY} --json", rc=0).out)["applied"] == ["settings"]
     assert unchanged(world, DIFF, rc=0) == "no differences\n"
 
@@ -174,7 +174,7 @@ def test_a_second_application_changes_nothing_and_every_node_shows_the_descripti
     copy = world.kvmha("n2", "cluster show", rc=0).out
     assert copy == read_description(world).replace("password: kvmha", "password: ...")
     world.nodes["n1"].files.put(DESCRIPTION, copy)
-    assert "cluster.yaml:6: nodes[0].fencing.options.password: ... stands for a hidden password" in unchanged(
+    assert "cluster.yaml:7: nodes[0].fencing.options.password: ... stands for a hidden password" in unchanged(
         world, APPLY, rc=2
     )
 

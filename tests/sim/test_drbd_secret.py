@@ -169,7 +169,7 @@ def new_pair():
     nodes = add_bare_hosts(world, NODES)
     for node in world.nodes.values():
         pair.add_pools(node)
-    text = f"cluster: demo\n{nodes}migration: {{transport: tcp}}\nhosts: {{firewall: no}}\n{pair.POOLS}"
+    text = f"cluster: demo\nnotify: none\n{nodes}migration: {{transport: tcp}}\nhosts: {{firewall: no}}\n{pair.POOLS}"
     world.nodes["n1"].files.put(DESCRIPTION, text)
     world.kvmha("n1", SETUP, rc=0)
     world.settle()

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.sim import clusters, faults, invariants, pair
+from tests.sim import clusters, faults, invariants, mailboxes, pair
 from tests.sim.test_needless_restarts import WEB, alerts, find, pass_time
 from tests.sim.test_same_things import bridged, find_bad, lose, set_carrier
 from tests.sim.tools import timers
@@ -19,7 +19,7 @@ def restart_network(world, node="n2"):
 
 
 def test_ports_are_put_back_after_each_restart_of_the_network():
-    world = bridged()
+    world = mailboxes.connect(bridged())
     shop = find(world, "shop")
     for count in (1, 2):
         restart_network(world)
@@ -62,7 +62,7 @@ def test_the_service_check_restarts_no_guest_whose_port_has_left():
 
 
 def test_only_the_guest_whose_port_cannot_be_put_back_leaves():
-    world = bridged()
+    world = mailboxes.connect(bridged())
     # As a macvtap goes with its bond.
     world.nodes["n2"].part(Links).unplug("shop")
     pass_time(world, 20)
@@ -76,7 +76,7 @@ def test_only_the_guest_whose_port_cannot_be_put_back_leaves():
 @clusters.stored
 def renamed():
     """n1 has booted with another name for its card."""
-    world = bridged()
+    world = mailboxes.connect(bridged())
     invariants.cut_power(world, world.nodes["n1"])
     faults.inject(world, faults.NO_UPLINK, world.nodes["n1"])
     world.settle()
@@ -88,7 +88,7 @@ def test_a_bridge_that_boots_without_its_uplink_gets_no_guests():
     world = renamed()
     sentence = "n1: guests on br1 cannot be reached there: br1 has no uplink, but has eth1 on n2"
     assert sentence in find_bad(world)
-    assert alerts(world, "network-cut") == [sentence]
+    assert [text.startswith(sentence) for text in alerts(world, "network-cut")] == [True]
     assert "shop could not be reached there" in world.kvmha("n2", "migrate shop n1", rc=2).err
     world.kvmha("n2", "balance", rc=0)
     assert is_reached(find(world, "shop"))
@@ -114,10 +114,10 @@ def test_a_bridge_that_gets_its_first_uplink_on_one_node_is_missed_on_the_others
 
 
 def test_guests_follow_the_first_port_of_their_switch_that_returns():
-    world = bridged()
+    world = mailboxes.connect(bridged())
     set_carrier(world, "n1", "n2", "n3")
     assert invariants.find_places(world)["shop"] == "n2"
-    assert {text.partition(":")[0] for text in alerts(world, "network-cut")} == {"n1", "n2", "n3"}
+    assert [text.partition(":")[0] for text in alerts(world, "network-cut")] == ["n1, n2, n3"]
     set_carrier(world, "n3", is_on=True)
     assert invariants.find_places(world)["shop"] == "n3"
     assert not alerts(world, "guest-unreachable")

@@ -26,7 +26,7 @@ def with_sbd():
     world = World()
     names = ("n1", "n2", "n3")
     nodes = add_bare_hosts(world, names)
-    text = f"cluster: demo\n{nodes}migration: {{transport: tcp}}\nhosts: {{firewall: no}}\n"
+    text = f"cluster: demo\nnotify: none\n{nodes}migration: {{transport: tcp}}\nhosts: {{firewall: no}}\n"
     world.nodes["n1"].files.put(DESCRIPTION, text)
     clusters.share_folder(world, names)
     invariants.watch(world)

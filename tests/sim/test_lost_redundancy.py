@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.sim import clusters, invariants, lost_redundancy
+from tests.sim import clusters, invariants, lost_redundancy, mailboxes
 from tests.sim.test_dead_links import linked_pair
 from tests.sim.test_host_files import SETUP, with_sbd
 from tests.sim.test_needless_restarts import alerts, find
@@ -26,7 +26,7 @@ def read_point(world, node, name):
 
 
 def test_a_dead_link_of_the_pair_is_named_until_it_is_mended():
-    world = linked_pair(True)
+    world = mailboxes.connect(linked_pair(True))
     lost_redundancy.kill_link(world, "n2")
     world.sleep(ALERTED_S)
     for node in world.nodes:
@@ -39,19 +39,19 @@ def test_a_dead_link_of_the_pair_is_named_until_it_is_mended():
 
 @pytest.mark.in_turns
 def test_a_link_that_one_of_three_nodes_has_lost_is_one_alert_each_time():
-    world = clusters.three_nodes()
+    world = mailboxes.connect(clusters.three_nodes())
     for count in (1, 2):
         lost_redundancy.kill_link(world, "n1")
         world.sleep(2 * ALERTED_S)
         assert len(alerts(world, "link-dead")) == count
         assert "between n1 and n2; corosync's link 1 is dead between n1 and n3" in alerts(world, "link-dead")[-1]
         lost_redundancy.end_all(world)
-        world.sleep(3 * timers.WATCH_S)
+        world.sleep(ALERTED_S)
 
 
 @pytest.mark.in_turns
 def test_a_node_that_is_away_or_has_just_booted_has_no_dead_link():
-    world = clusters.three_nodes()
+    world = mailboxes.connect(clusters.three_nodes())
     node = world.nodes["n3"]
     invariants.cut_power(world, node)
     node.is_broken = True
@@ -83,7 +83,7 @@ def test_a_port_that_is_set_down_is_set_up_again():
 
 @pytest.mark.in_turns
 def test_an_authority_is_named_90_days_before_its_end_and_again_later():
-    world = clusters.three_nodes()
+    world = mailboxes.connect(clusters.three_nodes())
     for node in ("n2", "n3"):
         lost_redundancy.age_certificates(world, node, 90.02, paths=["/etc/pki/CA/cacert.pem"])
     world.sleep(ALERTED_S)

@@ -33,7 +33,7 @@ def also_in_the_quick_run():
 
 def let_status_advise(monkeypatch, remedy):
     point = Problem(code="alerts", level=REDUCED, said="amiss", remedy=remedy)
-    monkeypatch.setattr("kvmha.actions.status.cluster_status._local_alerts", lambda _host: (point,))
+    monkeypatch.setattr("kvmha.actions.status.alert_status.gather_points", lambda *_: (point,))
 
 
 @pytest.mark.parametrize("message", WRONG, ids=["refused", "mistyped", "useless"])

@@ -22,7 +22,7 @@ from kvmha.host import CommandError, Host
 from kvmha.policy.disks import pool_growth, pool_state, repair_plan
 from kvmha.policy.disks.pool_growth import Point
 from kvmha.policy.disks.pool_state import PoolFill, PoolSample, name_first
-from kvmha.policy.disks.pools import READY, PoolUse
+from kvmha.policy.disks.pools import FULL_PERCENT, READY, PoolUse
 from kvmha.problem import BAD, REDUCED, UNKNOWN, WORK, Problem
 from kvmha.remedy import about, advise, with_remedy, with_subject
 from kvmha.store.files import POOL_SAMPLES
@@ -203,5 +203,7 @@ def _send_alert(host: Host, sample: PoolSample) -> PoolSample:
         return sample
     kind = "pool-full" if problem.level == BAD else "pool-filling"
     sentence = with_remedy(f"pool {sample.name}: {problem.said}", problem.remedy)
-    alert.send(host, alert.Alert(kind=kind, subject=sample.name, sentence=sentence), seconds=ALERT_TIMEOUT_S)
+    is_cause = any(fill.use.percent > FULL_PERCENT for fill in sample.fills)
+    message = alert.Alert(kind=kind, subject=sample.name, sentence=sentence, is_detail=is_cause)
+    alert.send(host, message, seconds=ALERT_TIMEOUT_S)
     return sample.replace(alerted_at=now, alerted_level=problem.level)

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from kvmha.actions.guest_config import lost_configurations
 from kvmha.actions.status import (
+    alert_status,
     bookkeeping_status,
     check_table,
     clock_status,
@@ -55,7 +56,7 @@ from kvmha.record import Record
 from kvmha.remedy import Advice, advise, remedies_of, with_condition
 from kvmha.store.attributes import HELD_ROLE
 from kvmha.store.blocks import DISKS
-from kvmha.tools import alert_conf, drbd
+from kvmha.tools import drbd
 from kvmha.tools.pacemaker import crm_mon, crm_simulate, node_attributes
 from kvmha.tools.pacemaker.cib import Cib, guest_order, node_status, own_properties, pool_disks
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
@@ -142,7 +143,9 @@ def gather_status(
         status = split_status.with_timer(host, status, snapshot, live.reports)
         own = find_own_definitions(host, source.document.records, source.status)
         roles = _judge_drbd_roles(host, snapshot, source.status)
-        status = status.with_more(*live.local_drbd, *roles, *own, *_local_alerts(host))
+        status = status.with_more(
+            *live.local_drbd, *roles, *own, *alert_status.gather_points(host, snapshot, source.described)
+        )
         status = status.with_more(*lost_configurations.make_points(source.status))
         status = status.with_more(*bookkeeping_status.gather_points(host, _list_online(source), snapshot, status))
         status = status.with_more(*clock_status.gather_points(host, here, _list_online(source)))
@@ -366,13 +369,6 @@ def _starting_resources(scheduler: _Scheduler, snapshot: ClusterSnapshot) -> fro
     except CommandError:
         # What is not known to be starting is down.
         return frozenset()
-
-
-def _local_alerts(host: Host) -> tuple[Problem, ...]:
-    """Return the first line of this node's alert.conf that is ignored, if any is."""
-    remedy = "correct that line; " + advise("kvmha alerts", "lists all ignored lines")
-    mistakes = alert_conf.find_mistakes(host)[:1]
-    return tuple(Problem(code="alerts here", level=REDUCED, said=text, remedy=remedy) for text in mistakes)
 
 
 def _list_disks_being_made(live: Cib) -> set[str]:

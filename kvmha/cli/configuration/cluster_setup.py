@@ -52,7 +52,11 @@ def _run(args: argparse.Namespace, work: Callable[[ApplyOptions, CertificateOpti
             )
         )
     code = cluster_apply.print_applied(result.plan, result.applied, report, is_fencing_proven=result.is_fencing_proven)
-    if result.is_fencing_proven:
-        return code
-    print("kvmha: not all fence devices answer (correct cluster.yaml, then run this command again)", file=sys.stderr)
-    return cluster_apply.FAILED
+    tests = {
+        "not all fence devices answer": result.is_fencing_proven,
+        "not all test alerts have arrived": result.have_alerts_arrived,
+    }
+    for problem in (problem for problem, has_passed in tests.items() if not has_passed):
+        print(f"kvmha: {problem} (correct cluster.yaml, then run this command again)", file=sys.stderr)
+        code = cluster_apply.FAILED
+    return code

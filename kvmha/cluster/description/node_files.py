@@ -6,14 +6,15 @@ node.sh is generated from this table.
 from __future__ import annotations
 
 import math
+import shlex
 from collections.abc import Iterator
 from typing import Any
 
 from kvmha.cluster.description.configuration.settings import sbd_delay_start_s
 from kvmha.cluster.description.fields import ClusterDescription, DrbdResource
 from kvmha.cluster.description.host_network import is_ups_server
-from kvmha.record import Record
-from kvmha.store.files import FIREWALL_RULES
+from kvmha.record import Record, plain
+from kvmha.store.files import FIREWALL_RULES, NOTIFY
 from kvmha.tools import nut
 
 SYSTEMD = "/etc/systemd"
@@ -50,6 +51,7 @@ def list_node_files(description: ClusterDescription) -> tuple[NodeFile, ...]:
         *_system_files(description),
         *_service_files(description),
         *_ups_files(description),
+        *_alert_files(description),
     )
 
 
@@ -196,6 +198,21 @@ def _ups_files(description: ClusterDescription) -> Iterator[NodeFile]:
                     condition=f"is_here {node.name} && [ -d {folder} ]",
                     then=f"use_upsmon_conf {folder}",
                 )
+
+
+def _alert_files(description: ClusterDescription) -> Iterator[NodeFile]:
+    notify = description.notify
+    if notify is None:
+        return
+    given = {name: value for name, value in plain(notify).items() if value}
+    content = {"comment": "kvmha wrote this file from cluster.yaml", **given}
+    file = _same_named_file("notify.json", NOTIFY.path, words={"text": NOTIFY.render(content)})
+    if notify.is_empty:
+        yield file.replace(condition=f"[ -e {NOTIFY.path} ]", why="Earlier recipients get no more alerts.")
+        return
+    secrets = [path for hook in notify.webhooks for path in (hook.url_file, hook.password_file, hook.token_file)]
+    paths = filter(None, (NOTIFY.path, *secrets, notify.smtp.password_file if notify.smtp else None))
+    yield file.replace(mode=0o640, then=shlex.join(("share_with_alerts", *paths)))
 
 
 def _service_files(description: ClusterDescription) -> Iterator[NodeFile]:

@@ -45,8 +45,8 @@ FLAVOURS = {
 
 COMMON_FILES = ("README.md", "cib.xml", "corosync.conf", "hosts", "node.sh", "libvirt/setup.sh")
 
-SECRET_FILES = ("cib.xml", "cib.crm", "cib.sh")
-"""These hold the passwords of the fence devices."""
+SECRET_FILES = ("cib.xml", "cib.crm", "cib.sh", "notify.json")
+"""These hold the passwords of the fence devices, and of the recipients of alerts."""
 
 
 def render(description: ClusterDescription, flavour: str = "pcs") -> dict[str, str]:

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from kvmha.cluster.description import pool_validation, site_validation
-from kvmha.cluster.description.fields import power
+from kvmha.cluster.description.fields import notify, power
 from kvmha.cluster.description.fields.nodes import LINKS
 from kvmha.cluster.description.resource_ids import (
     BOOTH_IDS,
@@ -464,4 +464,5 @@ RULES = (
     _backup_errors,
     site_validation.find_errors,
     power.find_errors,
+    notify.find_errors,
 )

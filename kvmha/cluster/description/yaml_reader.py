@@ -69,7 +69,9 @@ class Field(Record):
     alone is a list of one) or ``options`` (names with one value each, which another program validates; those in
     ``taken`` are refused with the reason given there; with ``key`` they are names of things, such as nodes). A group
     becomes a value of the class ``make``; one that is left out has the defaults of its fields, or is None if it is
-    ``optional``.
+    ``optional``; one that ``may_be_none`` has its defaults if it is that word, and is not
+    left empty. No message and no copy shows a value
+    that ``is_secret``.
 
     Options, and values that are ``free``, belong to another program, and stay as they were typed, even if they are a
     boolean, a number or null in YAML: ``pcmk_reboot_action: off`` does not become ``false``.
@@ -87,6 +89,8 @@ class Field(Record):
     taken: tuple[tuple[str, str], ...] = ()
     may_be_one: bool = False
     optional: bool = False
+    may_be_none: bool = False
+    is_secret: bool = False
     free: bool = False
     key: Key | None = None
 
@@ -243,6 +247,18 @@ class Reader:
 
     def _read_field(self, node: yaml.Node, field: Field, place: str) -> Any:
         """Return one field's value. Raises ValueError if it is not valid as a whole."""
+        if field.is_secret:
+            return self._read_secret(node, field, place)
+        if field.may_be_none and isinstance(node, yaml.ScalarNode):
+            if node.value != "none":
+                raise ValueError(_describe_node(node))
+            return defaults(field.inner)
+        if field.may_be_none and isinstance(node, yaml.MappingNode):
+            errors = len(self.mistakes)
+            values = self.group(node, field.inner, place)
+            if len(self.mistakes) == errors and not any(values.values()):
+                raise ValueError("empty")
+            return values
         if field.shape == "value":
             value = self._read_value(node, field)
             self._note_address(node, field, place)
@@ -263,6 +279,18 @@ class Reader:
         if field.shape == "records":
             return tuple(self.group(item, field.inner, f"{place}[{n}]") for n, item in enumerate(node.value))
         return self._read_values(node, field, place)
+
+    def _read_secret(self, node: yaml.Node, field: Field, place: str) -> Any:
+        if node.tag.startswith("!"):
+            raise ValueError("begins with !, which is not text for YAML without quotes")
+        text = _typed_text(node)
+        try:
+            value = field.parse(text)
+        except ValueError:
+            raise ValueError("not valid") from None
+        if isinstance(node, yaml.ScalarNode) and (is_secret(field.name) or has_secret_address(text) or text == HIDDEN):
+            self.secrets[place] = node
+        return value
 
     def _note_address(self, node: yaml.ScalarNode, field: Field, place: str) -> None:
         if "://" in node.value:

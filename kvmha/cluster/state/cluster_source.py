@@ -77,6 +77,7 @@ class Source(Record):
     """The status by crm_mon of the running cluster; None for a file."""
     pools: tuple[Pool, ...] = ()
     site: SiteSettings | None = None
+    described: ClusterDescription | None = None
     upses: Mapping[str, str] = {}
     """By node, its UPS."""
     definitions: tuple[GuestDefinition, ...] = ()
@@ -130,6 +131,7 @@ def load(files: ClusterFiles, host: Host, folder: str, *, remedy: str = REMEDY, 
         status=status,
         pools=pools,
         site=site,
+        described=wanted,
         upses=(applied or wanted).ups_by_node if wanted is not None else {},
         definitions=tuple(definition for node in nodes for definition in node.definitions or ()),
         read_facts=lambda root: configured.facts(root, read_own),

@@ -42,11 +42,14 @@ class SetupResult(Record):
     plan: ApplyPlan | None = None
     applied: Applied | None = None
     is_fencing_proven: bool = True
+    have_alerts_arrived: bool = True
 
     @property
     def has_failed(self) -> bool:
-        """Whether a fence device does not answer, or something that should run does not."""
-        return not self.is_fencing_proven or (self.applied is not None and bool(self.applied.stopped))
+        """Whether a fence device or a recipient does not answer, or something that should run does not."""
+        return not (self.is_fencing_proven and self.have_alerts_arrived) or (
+            self.applied is not None and bool(self.applied.stopped)
+        )
 
 
 def set_up(host: Host, path: str, options: ApplyOptions, certificates: CertificateOptions) -> SetupResult:
@@ -162,7 +165,7 @@ def _start_cluster(hosts: HostPreparation, wanted: WantedCluster) -> None:
 
 
 def apply_and_prove(hosts: HostPreparation, wanted: WantedCluster) -> SetupResult:
-    """Apply the description to the cluster, which runs now, and test its fencing. Raises ApplyError."""
+    """Apply the description to the cluster, which runs now, and test its fencing and alerts. Raises ApplyError."""
     host = hosts.shell.host
     options = hosts.options
     plan = apply_description.plan_wanted(host, wanted, options.overwrite)
@@ -172,4 +175,9 @@ def apply_and_prove(hosts: HostPreparation, wanted: WantedCluster) -> SetupResul
     applied = apply_description.carry_out(host, wanted, plan, options)
     status = LiveCluster(host, timeout=wanted.query_timeout_s).status
     is_whole = all(node.is_online for node in status.nodes if node.name in hosts.shell.names)
-    return SetupResult(plan=plan, applied=applied, is_fencing_proven=not is_whole or hosts.prove_fencing())
+    return SetupResult(
+        plan=plan,
+        applied=applied,
+        is_fencing_proven=not is_whole or hosts.prove_fencing(),
+        have_alerts_arrived=not is_whole or hosts.test_alerts(),
+    )

@@ -205,7 +205,7 @@ class HostPreparation:
                 self.options.progress(f"    {name}: {line}")
 
     def _pack_files(self) -> str:
-        """Return the scripts and what they install, as an archive in base64; the only password in it is upsmon's."""
+        """Return the scripts and what they install, as an archive in base64; it has upsmon's and notify's secrets."""
         sources = {file.source for file in node_files.list_node_files(self.description)}
         packed = io.BytesIO()
         with tarfile.open(fileobj=packed, mode="w:gz") as archive:
@@ -246,8 +246,18 @@ class HostPreparation:
         has_devices = any(node.fencing for node in self.description.nodes)
         if not has_devices or not self.announce("test fencing: " + advise("kvmha fence prove")):
             return True
+        return self._run_test("fence", "prove")
+
+    def test_alerts(self) -> bool:
+        """Send a test alert from each node, if the description has recipients; tell whether all have arrived."""
+        notify = self.description.notify
+        if notify is None or notify.is_empty or not self.announce("test alerts: " + advise("kvmha alerts --test")):
+            return True
+        return self._run_test("alerts", "--test")
+
+    def _run_test(self, *words: str) -> bool:
         timeout = PROVE_TIMEOUT_S * self.description.timing.patience
-        done = self.shell.host.run("kvmha", "fence", "prove", timeout=timeout, ok=None, env={"HOME": "/root"})
+        done = self.shell.host.run("kvmha", *words, timeout=timeout, ok=None, env={"HOME": "/root"})
         for line in (done.out or done.err).splitlines():
             self.options.progress(line)
         return done.rc == 0

@@ -37,6 +37,8 @@ def list_programs(description: ClusterDescription, node: str) -> dict[str, str]:
         programs["openssl"] = "openssl"
     if description.power:
         programs["upsmon"] = "nut-client"
+    if description.notify and description.notify.mail and not description.notify.smtp:
+        programs["sendmail"] = "postfix"
     if description.sbd:
         programs["sbd"] = "sbd"
     if description.quorum.device:

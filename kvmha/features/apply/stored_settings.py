@@ -69,6 +69,10 @@ def _list_other_fields(description: ClusterDescription) -> dict[str, str]:
     if description.power is not None:
         # The stored description lacks the password; a changed login shows in the hosts' files.
         sections["power"] = description.power.replace(login={})
+    if (notify := description.notify) is not None:
+        # All else of it is secret, or shows in the hosts' files.
+        others = {"mail": notify.mail, "webhooks": len(notify.webhooks) or None}
+        sections["notify"] = "none" if notify.is_empty else others
     if description.quorum.device is not None:
         sections["quorum.device.room"] = description.quorum.device.room
     for node in description.nodes:

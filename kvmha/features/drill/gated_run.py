@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from kvmha import alert
 from kvmha.actions.command_frame.frame import record_task
-from kvmha.alert import Alert
+from kvmha.alert import Alert, ledger
 from kvmha.cluster.downtime import drill_store
 from kvmha.cluster.downtime.drill_records import BROKEN, GUEST, NODE, PASSED, Outcome
 from kvmha.cluster.state import preconditions
@@ -70,7 +70,8 @@ def _run_drill(host: Host, request: DrillRequest, operator: Operator) -> tuple[O
             _check_gates(request, prepared)
         inputs = prepared.inputs.replace(gates=tuple((gate.code, gate.is_well, gate.said) for gate in prepared.gates))
         runner = DrillRunner(host, NodeAccess(host, is_shared=False), prepared.order, inputs, operator.show_message)
-        outcome = runner.run()
+        with ledger.announce_drill(host):
+            outcome = runner.run()
         earlier = drill_store.read_outcomes(host)
         drill_store.record_outcome(host, outcome)
         if outcome.result == BROKEN:

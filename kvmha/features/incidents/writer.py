@@ -203,6 +203,7 @@ def _publish(host: Host, status: ClusterStatus, incident: Incident) -> Incident:
             facts={"report": path, "incident": incident.id},
             report=page.render_text(incident),
             page=page.render_html(incident),
+            is_detail=True,
         ),
         seconds=ALERT_TIMEOUT_S,
     )

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 
-from kvmha import alert
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.cluster.state import node_bridges
@@ -14,9 +13,7 @@ from kvmha.features.migration import balance
 from kvmha.features.reconcile import departures
 from kvmha.features.reconcile import triggers as on
 from kvmha.features.reconcile.ports import put_ports_back
-from kvmha.ocf import state_file
 from kvmha.policy.networks import cut_networks
-from kvmha.policy.networks.cut_networks import CutNetworks
 from kvmha.store.attributes import CUT_NETWORKS
 from kvmha.tools.libvirt import network_bridges
 from kvmha.tools.network import guest_networks, rtnetlink
@@ -24,9 +21,6 @@ from kvmha.tools.pacemaker import consent, node_attributes
 from kvmha.tools.pacemaker.cib import Element, editor, network_constraint, node_status
 
 TIMEOUT_S = 20.0
-
-ALERTED = "watch-alerted-cuts"
-"""State files by node: ``since`` of its last report for which this node has sent an alert."""
 
 
 @on.change_of(*on.CLUSTER, on.networks)
@@ -47,7 +41,6 @@ def publish_and_rank(live: LiveCluster, facts: Facts, say: Callable[[str], None]
         node_attributes.write(host, CUT_NETWORKS, text, timeout=TIMEOUT_S)
         say("; ".join(reasons.values()) or "all networks of the guests have a working uplink on this node again")
     is_ranked = LiveCluster(host).edit_when_quiet(functools.partial(_rank_nodes, live, facts))
-    _send_alerts(live, {**facts.cut_networks, here: cut_networks.parse_report(text)})
     return is_ranked and not (text or detached or facts.cut_networks)
 
 
@@ -64,19 +57,6 @@ def _compare_uplinks(live: LiveCluster, networks: list[str]) -> None:
         if others:
             uplinks = (f"{uplink} on {node}" for node, uplink in others.items() if uplink)
             guest_networks.expect_uplink(live.host, bridge.name, next(uplinks, ""))
-
-
-def _send_alerts(live: LiveCluster, reports: Mapping[str, CutNetworks | None]) -> None:
-    """Send an alert for each new report, from the first node without one: a cut node's mail may not get out."""
-    host = live.host
-    online = [node.name for node in live.status.nodes if node.is_online and node.kind == "member"]
-    if min(online, key=lambda node: (reports.get(node) is not None, node), default=live.here) != live.here:
-        return
-    for node, report in sorted(reports.items()):
-        if report is not None and state_file.read(host, ALERTED, node).get("since") != str(report.since):
-            state_file.write(host, ALERTED, node, {"since": str(report.since)})
-            cuts = (cut_networks.describe_cut(name, reason) for name, reason in report.reasons.items())
-            alert.tell(host, "network-cut", node, f"{node}: {'; '.join(cuts)}")
 
 
 def _list_needed(live: LiveCluster, facts: Facts) -> list[str]:

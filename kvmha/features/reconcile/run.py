@@ -23,6 +23,7 @@ from kvmha.features.reconcile import (
     addresses,
     answered_probes,
     blocked_guests,
+    cause_alerts,
     closed_disks,
     configurations,
     dead_shutdowns,
@@ -113,6 +114,7 @@ def _run_steps(host: Host, say: Callable[[str], None], repairs: Repairs) -> list
         # In maintenance mode no lost node is fenced.
         end_restart(live, repairs.saying("maintenance mode"))
         retry_fencings(live, retries)
+        cause_alerts.send_alerts(live, say)
         return []
     text = live.text
     nodes = tuple(node.replace(node=live.here) for node in gather_definitions(host, text))
@@ -157,7 +159,7 @@ def list_steps(
         partial(replicas.continue_mends, live, retries, say),
         partial(own_reports.record_disks, live, facts),
         partial(networks.publish_and_rank, live, facts, say),
-        partial(lost_redundancy.report_redundancy, live, facts.cut_networks, say),
+        partial(lost_redundancy.report_redundancy, live),
         partial(own_reports.publish_files, live, facts),
         partial(own_reports.publish_starts, live.host),
         partial(fetch_images, live),
@@ -178,6 +180,7 @@ def list_steps(
         partial(retry_starts, live, facts, retries),
         partial(forget_retries, live, retries),
         partial(double_runs.report_double_runs, live, facts, say),
+        partial(cause_alerts.send_alerts, live, say),
     )
 
 

@@ -110,6 +110,15 @@ def redundancy(node: Observer) -> object:
     return node.query("corosync-cfgtool", "-s"), files, _query_attribute(node, "kvmha-redundancy-1")
 
 
+def alerts(node: Observer) -> object:
+    """On a node with recipients: every five minutes, libvirt's daemon, and what the nodes have sent or are to send."""
+    files = node.find("/etc/kvmha/alert.conf", "/etc/kvmha/alert.d/*")
+    if not files and "[" not in node.read("/etc/kvmha/notify.json"):
+        return None
+    attributes = [_query_attribute(node, name) for name in ("kvmha-alerted", "kvmha-due-alerts")]
+    return node.now // 300, node.find("/run/libvirtd.pid", "/run/virtqemud.pid"), attributes
+
+
 def unwritable(node: Observer) -> object:
     """The file systems that are full or read-only."""
     try:
@@ -199,5 +208,5 @@ CAUSES = (*CLUSTER, unwritable, shares, devices, networks)
 
 ALL = (
     *(configuration, status, offline_time, members, lost_configurations, clocks, networks, redundancy, unwritable),
-    *(domains, open_disks, agent_notes, images, devices, shares, thin_pools, drbd_peers, drbd_secret),
+    *(domains, open_disks, agent_notes, images, devices, shares, thin_pools, drbd_peers, drbd_secret, alerts),
 )

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from kvmha import alert
-from kvmha.alert import channels
+from kvmha.alert import channels, messages
 from kvmha.errors import UserError
 from kvmha.features.report import page
 from kvmha.features.report.period_report import PeriodReport
@@ -30,5 +29,5 @@ def send_report(host: Host, report: PeriodReport, *, is_dry_run: bool) -> Delive
     if is_dry_run:
         return Delivery(told=channels.name_channels(alert_conf.read_channels(host)))
     subject = f"report of {report.cluster or report.node}: {page.summarize(report)}"
-    told, failed = alert.send_message(host, subject, page.render_text(report), html=page.render_html(report))
+    told, failed = messages.send_message(host, subject, page.render_text(report), html=page.render_html(report))
     return Delivery(told=told, failed=failed)

@@ -61,14 +61,6 @@ def find_warning_days(left_s: float) -> int | None:
     return min((days for days in WARNING_DAYS if left_s <= days * DAY_S), default=None)
 
 
-def list_faults(reports: Mapping[str, RedundancyReport]) -> dict[str, set[str]]:
-    """Return by point a word for each thing that deserves an alert."""
-    return {
-        LINKS: {":".join(link) for link in _list_links(reports)},
-        CERTIFICATES: {f"{node}:{each.certificate.days}" for node, each in reports.items() if each.certificate},
-    }
-
-
 def make_points(reports: Mapping[str, RedundancyReport]) -> Iterator[Problem]:
     """Yield a point for the dead links, and one for the certificates; none for what is well."""
     if links := _list_links(reports):

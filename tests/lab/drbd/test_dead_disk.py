@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from tests.lab import mail_server
 from tests.lab.drbd.writing_pair import writing, writing_lab
 
 __all__ = ["writing", "writing_lab"]
@@ -51,7 +52,19 @@ def are_online(pair):
     return status is not None and all(each.is_online and not each.is_pending for each in status.nodes)
 
 
-def test_no_guest_restarts_from_the_failure_of_a_disk_to_its_replacement(writing, request):
+@pytest.fixture
+def inbox(writing, tmp_path):
+    with mail_server.notified(writing.lab, tmp_path) as inbox:
+        yield inbox
+        print(*inbox.read(), sep="\n", file=writing.log)
+
+
+def list_disk_mails(inbox):
+    """The split has mails of its own."""
+    return [subject.partition(" (")[0] for subject in inbox.list_subjects() if "disk" in subject]
+
+
+def test_no_guest_restarts_from_the_failure_of_a_disk_to_its_replacement(writing, inbox, request):
     pair = writing
     before = pair.look()
     on_n1 = [name for name, guest in before.items() if guest.node == "n1"]
@@ -63,6 +76,9 @@ def test_no_guest_restarts_from_the_failure_of_a_disk_to_its_replacement(writing
     pair.wait("all guests are on n2", lambda: all(list(each) == ["n2"] for each in pair.find_processes().values()))
     alone = pair.assert_went_on(before, migrated=on_n1)
     assert "kvmha pool repair n1 --device" in " ".join(pair.type("n2", "kvmha status", ok=(1,)).split())
+    cause = "n1: the disk of pool fast has failed"
+    pair.wait("the cause is told", lambda: list_disk_mails(inbox))
+    assert [subject.partition(" (")[0] for subject in inbox.list_subjects()] == [f"demo: {cause}"]
 
     pair.lab.cut("n1")
     pair.wait("a host is fenced", lambda: any(pair.lab.leader(node) != boots[node] for node in boots))
@@ -81,3 +97,5 @@ def test_no_guest_restarts_from_the_failure_of_a_disk_to_its_replacement(writing
     # They may have gone back to the host that they prefer.
     pair.assert_went_on(alone, migrated=on_n1)
     assert pair.lab.leader("n2") == boots["n2"]
+    pair.wait("it is over", lambda: len(list_disk_mails(inbox)) > 1)
+    assert list_disk_mails(inbox) == [f"demo: {cause}", f"demo: over: {cause}"]

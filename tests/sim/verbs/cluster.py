@@ -80,7 +80,7 @@ def bare_hosts():
     world = World()
     nodes = add_bare_hosts(world, ("n1", "n2"))
     world.nodes["n1"].files.put(
-        DESCRIPTION, f"cluster: demo\n{nodes}migration: {{transport: tcp}}\nhosts: {{firewall: no}}\n"
+        DESCRIPTION, f"cluster: demo\nnotify: none\n{nodes}migration: {{transport: tcp}}\nhosts: {{firewall: no}}\n"
     )
     invariants.watch(world)
     return world

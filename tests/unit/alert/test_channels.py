@@ -11,7 +11,7 @@ from email import message_from_string
 import pytest
 
 from kvmha import alert
-from kvmha.alert import Alert, channels, held_back, pacemaker_alert
+from kvmha.alert import Alert, channels, held_back, messages, pacemaker_alert
 from kvmha.cli.main import main
 from kvmha.host import CommandMissing, Host, system_log
 from kvmha.store.files import ALERT_CONF, SENT_ALERTS
@@ -115,7 +115,7 @@ def test_a_mail_has_a_report_as_text_and_as_a_page(host):
 def test_a_message_is_neither_held_back_nor_cut_nor_logged(host):
     configured(host, "mail root", "most 1")
     for _ in range(2):
-        sent = alert.send_message(host, "demo: all well\nBcc: x", "line\n" * 5000, html="<p>well</p>")
+        sent = messages.send_message(host, "demo: all well\nBcc: x", "line\n" * 5000, html="<p>well</p>")
         assert sent == (("mail root",), ())
     mail = message_from_string(host.given[-1])
     text, page = mail.get_payload()
@@ -506,5 +506,6 @@ def test_a_wrong_line_is_told_before_an_alert_is_lost(host, capsys, line):
 
 
 def test_a_domain_with_an_umlaut_is_written_as_mail_servers_know_it(host):
-    assert "To: ops@xn--mller-kva.de" in channels.render_mail(host, FENCED, "ops@müller.de", 0)
+    alert.send(host, FENCED, seconds=30, recipient="ops@müller.de")
+    assert "To: ops@xn--mller-kva.de" in host.given[-1]
     assert not alert_conf.is_address("jörg@example.org")

@@ -6,16 +6,19 @@ import http.server
 import json
 import shutil
 import socket
+import ssl
 import threading
 from email import message_from_bytes, policy
 
 import pytest
 from aiosmtpd.controller import Controller
+from aiosmtpd.smtp import AuthResult
 
 from kvmha import alert
-from kvmha.alert import Alert, channels
+from kvmha.alert import Alert, channels, messages
 from kvmha.host import Host, system_log
-from kvmha.store.files import ALERT_CONF, ALERT_PROGRAMS, SENT_ALERTS
+from kvmha.store.files import ALERT_CONF, ALERT_PROGRAMS, NOTIFY, SENT_ALERTS
+from kvmha.tools.alert_conf import Recipients, Relay, Webhook
 from tests.places import relocate
 
 FENCED = Alert(kind="fenced", subject="n2", sentence="fencing of n2: größer\n.\nthe end", facts={"rc": "0"})
@@ -58,6 +61,7 @@ def machine(tmp_path, monkeypatch):
     host.logged = []
     monkeypatch.setattr(channels, "STATE_FILES", (SENT_ALERTS.replace(place=str(tmp_path / "state.json")),))
     relocate(monkeypatch, ALERT_CONF, str(tmp_path / "alert.conf"))
+    relocate(monkeypatch, NOTIFY, str(tmp_path / "notify.json"))
     relocate(monkeypatch, ALERT_PROGRAMS, str(tmp_path / "alert.d"))
     monkeypatch.setattr(system_log, "write", lambda _identifier, text, **_options: host.logged.append(text))
     host.configure = lambda *lines: (tmp_path / "alert.conf").write_text("\n".join(lines) + "\n")
@@ -85,6 +89,7 @@ def mailbox(tmp_path, monkeypatch):
 class Hook(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         self.server.heard.append(json.loads(self.rfile.read(int(self.headers["Content-Length"]))))
+        self.server.logins.append(self.headers["Authorization"])
         self.send_response(204)
         self.end_headers()
 
@@ -96,6 +101,7 @@ class Hook(http.server.BaseHTTPRequestHandler):
 def hook():
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Hook) as server:
         server.heard = []
+        server.logins = []
         threading.Thread(target=server.serve_forever, daemon=True).start()
         server.url = f"http://127.0.0.1:{server.server_address[1]}/hook"
         yield server
@@ -142,3 +148,70 @@ def test_many_who_tell_the_same_at_once_are_one(machine, hook):
     for thread in threads:
         thread.join()
     assert len(hook.heard) == 1
+
+
+# ------------------------------------------------- recipients of cluster.yaml
+
+
+@pytest.fixture
+def certificate(tmp_path):
+    """The relay's, which nobody trusts."""
+    key, path = tmp_path / "key.pem", tmp_path / "certificate.pem"
+    words = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=relay"
+    words += " -addext subjectAltName=IP:127.0.0.1"
+    Host().run("openssl", *words.split(), "-keyout", str(key), "-out", str(path), timeout=30)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(path, key)
+    return str(path), context
+
+
+@pytest.mark.in_turns
+@pytest.mark.filterwarnings("ignore:Requiring AUTH", "ignore:Session.login_data")
+@pytest.mark.parametrize("tls", ["starttls", "implicit"])
+def test_a_relay_gets_the_login_only_if_it_is_trusted(machine, certificate, tmp_path, monkeypatch, tls):
+    box = Mailbox()
+    logins = []
+
+    def check(_server, _session, _envelope, _mechanism, login):
+        logins.append(login.password)
+        return AuthResult(success=login.password == b"sesame", handled=False)
+
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    secure = {"tls_context" if tls == "starttls" else "ssl_context": certificate[1]}
+    server = Controller(
+        box, "127.0.0.1", port, authenticator=check, auth_required=True, auth_require_tls=False, **secure
+    )
+    secret = tmp_path / "password"
+    relay = Relay(host="127.0.0.1", port=port, tls=tls, user="kvmha@example.org", password_file=str(secret))
+    NOTIFY.write(machine, Recipients(mail=("ops@example.org",), smtp=relay))
+
+    def send(password):
+        secret.write_text(f"{password}\n")
+        return "".join(messages.send_message(machine, "größer", FENCED.sentence)[1])
+
+    server.start()
+    try:
+        assert ("CERTIFICATE_VERIFY_FAILED" in send("sesame"), logins) == (True, [])
+        monkeypatch.setenv("SSL_CERT_FILE", certificate[0])
+        assert send("wrong").startswith("mail ops@example.org: 127.0.0.1 answered 535 ")
+        assert send("sesame") == ""
+    finally:
+        server.stop()
+    ((recipients, mail),) = box.mails
+    assert (recipients, mail["From"], mail["Subject"]) == (["ops@example.org"], "kvmha@example.org", "[kvmha] größer")
+    assert mail.get_content().splitlines()[:3] == FENCED.sentence.splitlines()
+
+
+def test_webhooks_get_their_login_or_token_and_no_details(machine, hook, tmp_path):
+    (tmp_path / "url").write_text(f"{hook.url}\n")
+    hooks = (
+        Webhook(url=hook.url, user="ops", password="sesame"),
+        Webhook(url=hook.url, token_file=str(tmp_path / "missing")),
+        Webhook(url_file=str(tmp_path / "url"), token="sesame"),
+    )
+    NOTIFY.write(machine, Recipients(webhooks=hooks))
+    assert alert.send(machine, FENCED.replace(is_detail=True), seconds=30) == ()
+    assert alert.send(machine, FENCED, seconds=30) == ("webhook", "webhook")
+    assert hook.logins == ["Basic b3BzOnNlc2FtZQ==", "Bearer sesame"]
+    assert machine.logged[-1].endswith(f"{tmp_path}/missing: cannot read: No such file or directory")

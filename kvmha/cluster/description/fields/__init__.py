@@ -9,6 +9,7 @@ from kvmha.cluster.description import parsers
 from kvmha.cluster.description.fields.backup import BACKUP, SNAPSHOTS
 from kvmha.cluster.description.fields.new_guests import NEW_GUESTS
 from kvmha.cluster.description.fields.nodes import LINKS, NETWORK, NODE, QUORUM, SBD, TIMING
+from kvmha.cluster.description.fields.notify import NOTIFY
 from kvmha.cluster.description.fields.pools import POOL
 from kvmha.cluster.description.fields.power import POWER
 from kvmha.cluster.description.fields.records import (
@@ -51,6 +52,7 @@ from kvmha.cluster.description.fields.resources import (
 from kvmha.cluster.description.fields.site import SITE
 from kvmha.cluster.description.yaml_reader import Field
 from kvmha.policy.sites.site import SiteSettings
+from kvmha.tools.alert_conf import Recipients
 
 BY_PACEMAKER = "written by Pacemaker itself (leave it out)"
 
@@ -174,12 +176,22 @@ CLUSTER = (
         expects="a list of floating IPs",
     ),
     Field(
+        name="notify",
+        shape="fields",
+        inner=NOTIFY,
+        make=Recipients,
+        optional=True,
+        may_be_none=True,
+        help="Who gets alerts, or the word none. Without it, status is reduced.",
+        expects="the fields mail, smtp and webhooks, or none",
+    ),
+    Field(
         name="alerts",
         shape="records",
         inner=ALERT,
         make=Alert,
         default=(),
-        help="Programs that Pacemaker calls on events.",
+        help="Programs that Pacemaker calls on events; for people, see notify.",
         expects="a list of alerts",
     ),
     Field(

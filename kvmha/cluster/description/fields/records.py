@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from kvmha.policy.sites.site import SiteSettings
 from kvmha.record import Record
+from kvmha.tools.alert_conf import Recipients
 
 
 class FenceDevice(Record):
@@ -342,6 +343,7 @@ class ClusterDescription(Record):
     drbd: tuple[DrbdResource, ...]
     guests: tuple[Guest, ...]
     floating_ips: tuple[FloatingIP, ...]
+    notify: Recipients | None = None
     alerts: tuple[Alert, ...]
     booth: Booth | None
     hosts: Hosts

@@ -8,12 +8,14 @@ from urllib.parse import quote, unquote
 
 from kvmha.actions.command_frame.claims import NodeClaims
 from kvmha.actions.images.catalog import Image
+from kvmha.features.reconcile.cause_alerts import Waits
 from kvmha.policy.backups.backup_records import BackupRecord, ProofRecord, UpkeepRecord
 from kvmha.policy.disks.disk_places import DiskRecord
 from kvmha.policy.disks.pools import PoolDisk
 from kvmha.policy.drbd.replica_comparison import ReplicaComparison
 from kvmha.policy.guests.firmware_copies import FirmwareRecord
 from kvmha.policy.maintenance.update_run import UpdateRun
+from kvmha.policy.protection.alarms import Drill, Ledger
 from kvmha.policy.sites.site import Pull, Replica
 from kvmha.policy.sites.site_switch import Absence
 from kvmha.storage.left_disks import LeftDisks
@@ -31,7 +33,7 @@ JSON_ROWS = {key: row for key, row in ROWS.items() if row.record not in ("", "te
 
 CLASSES = (
     *(Absence, BackupRecord, DiskRecord, FirmwareRecord, Image, LeftDisks, NodeClaims, PoolDisk, ProofRecord, Pull),
-    *(Replica, ReplicaComparison, UpdateRun, UpkeepRecord, dict, list),
+    *(Replica, ReplicaComparison, UpdateRun, UpkeepRecord, Drill, Ledger, Waits, dict, list),
 )
 # A node's facts have a reader of their own.
 RECORDS = {"NodeReport": dict, **{each.__name__: each for each in CLASSES}}
