@@ -367,7 +367,7 @@ def test_an_outage_of_444_s_is_told_as_going_on_then_as_over_its_limit_and_then_
 
 
 def test_a_channel_without_a_guest_agent_is_no_outage(sent):
-    host = slow_boot("guest agent", "its guest agent cannot be asked: its outage is counted until it runs")
+    host = slow_boot("guest agent", "its guest agent is no longer awaited: its outage is counted until it runs")
     writer.write_due_reports(host)
     (incident,) = store.read_incidents(host)
     assert (incident.title, len(sent)) == ("n2 was fenced; web2 was away for 54.5 s until it runs", 1)

@@ -7,7 +7,7 @@ import pytest
 from kvmha.tools.systemd import cluster_log
 from tests.sim import invariants
 from tests.sim.test_dead_guests import with_agent, with_service
-from tests.sim.test_needless_restarts import find
+from tests.sim.test_needless_restarts import WEB, find
 from tests.sim.tools.services import Services
 
 pytestmark = [pytest.mark.slow, pytest.mark.covers("kvmha/resources/virtual_domain/")]
@@ -64,6 +64,18 @@ def test_the_monitor_ends_a_boot_that_the_watcher_has_left(boot_s):
     assert (start.kind, answer.kind) == (cluster_log.AGENT_STARTED, cluster_log.ANSWERED)
     assert boot_s <= answer.boot_s <= boot_s + 20
     assert (list_booting(world), list_watchers(world)) == (False, [])
+
+
+def test_a_probe_that_has_never_answered_makes_no_outage():
+    world = with_service()
+    world.kvmha("n1", "guest set shop service.probe=http://10.77.0.15/", rc=0)
+    fail_over(world, 0)
+    world.sleep(160)
+    assert list_events(world)[-1].kind == cluster_log.NOT_ASKED
+    assert (list_booting(world), list_watchers(world)) == (False, [])
+    world.kvmha("n1", f"guest set shop service.probe=http://{WEB}/", rc=0)
+    world.sleep(30)
+    assert list_events(world)[-1].kind == cluster_log.NOT_ASKED
 
 
 def test_a_stop_ends_the_boot():

@@ -222,7 +222,7 @@ _AGENT = re.compile(r"VirtualDomain\((?P<subject>.+)\)")
 _AGENT_SENTENCES = (
     (AGENT_STARTED, re.compile(r"started .*?(?:; waiting for its (?P<awaited>service|guest agent))?")),
     (ANSWERED, re.compile(r"its (?P<awaited>service|guest agent) answers (?P<boot_s>\d+\.\d) s after the start")),
-    (NOT_ASKED, re.compile(r"its (?P<awaited>service|guest agent) cannot be asked: .*")),
+    (NOT_ASKED, re.compile(r"its (?P<awaited>service|guest agent) is no longer awaited: .*")),
 )
 
 

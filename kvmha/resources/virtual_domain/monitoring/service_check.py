@@ -146,7 +146,7 @@ class ServiceCheck:
                 state_file.write(self._host, service_check.ANSWERED_FILE, self._agent.env.instance, values)
         return noted
 
-    def _find_doubt_of_probe(self) -> str:
+    def find_doubt_of_probe(self) -> str:
         """Return why the probe itself may be wrong; nothing if it has answered on any node."""
         if self._has_answered_here():
             return ""
@@ -179,7 +179,7 @@ class ServiceCheck:
         """
         if self._is_being_installed():
             return "but its installer is still in its drive"
-        if doubt := self._find_doubt_of_probe():
+        if doubt := self.find_doubt_of_probe():
             return doubt
         if self._may_have_rebooted():
             return "perhaps since a reboot"

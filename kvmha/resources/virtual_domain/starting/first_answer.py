@@ -103,8 +103,8 @@ def watch(agent: VirtualDomain, guest: GuestIdentity) -> None:
             return
         is_asked |= code == codes.ERR_GENERIC
         if host.now() >= float(mark["until"]):
-            if not is_asked:
-                agent.report.log(f"its {mark['awaited']} cannot be asked: its outage is counted until it runs")
+            if not is_asked or _is_probe_doubted(agent, guest, status.pid):
+                agent.report.log(f"its {mark['awaited']} is no longer awaited: its outage is counted until it runs")
                 _remove(agent, mark)
             break
         host.sleep(max(INTERVAL_S, INTERVAL_SHARE * boot_s))
@@ -123,6 +123,14 @@ def _probe(agent: VirtualDomain, guest: GuestIdentity, awaited: str, seconds: fl
     finding = service_probes.run_probes(limited, guest.label, 0.0)
     # On a host that is short of memory or I/O, the probe's failure is only degraded.
     return codes.ERR_GENERIC if finding.detail else finding.code
+
+
+def _is_probe_doubted(agent: VirtualDomain, guest: GuestIdentity, pid: int) -> bool:
+    """Tell whether the probe has never answered: a mistyped one must not make an outage without an end."""
+    from kvmha.resources.virtual_domain.monitoring.service_check import ServiceCheck
+
+    with_new_deadline = type(agent)(agent.env.replace(timeout=10 * STEP_LIMIT_S), agent.host)
+    return bool(ServiceCheck(with_new_deadline, guest, pid).find_doubt_of_probe())
 
 
 def _read(host: Host, instance: str) -> dict[str, str]:
