@@ -1,4 +1,4 @@
-"""The guests that were started and have not answered yet, as their agents have marked them (first_answer)."""
+"""The guests that were started and have not answered yet, as their agents have marked them (boot_mark)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Find in journals when a guest that was started has answered. The agent writes those lines (first_answer)."""
+"""Find in journals when a guest that was started has answered. The agent writes those lines (boot_mark)."""
 
 from __future__ import annotations
 

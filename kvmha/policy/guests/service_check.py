@@ -23,7 +23,7 @@ VERSION = "1"
 
 ANSWERED_FILE = "VirtualDomain-answered"
 """The state file with ``digest_probes`` of the probes that have last ``answered`` on this node. It outlives a stop.
-While a guest boots, it also has the mark of ``first_answer``."""
+While a guest boots, it also has the mark of ``boot_mark``."""
 
 FAILING_FILE = "VirtualDomain-service"
 """The state file of a service that fails."""

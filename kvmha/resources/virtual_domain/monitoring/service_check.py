@@ -76,9 +76,9 @@ class ServiceCheck:
         if finding.code == codes.DEGRADED:
             self._run.pop("since", None)
         elif "awaited" in self._note_answer():
-            from kvmha.resources.virtual_domain.starting import first_answer
+            from kvmha.resources.virtual_domain.starting import boot_mark
 
-            first_answer.note_answer(self._agent, self._pid)
+            boot_mark.note_answer(self._agent, self._pid)
         if self._stored:
             self._store(is_over=finding.code == codes.SUCCESS)
         return finding

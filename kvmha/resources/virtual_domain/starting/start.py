@@ -16,7 +16,7 @@ from kvmha.resources.virtual_domain.disks import disk_record, overlay
 from kvmha.resources.virtual_domain.libvirt_retry import RETRY_INTERVAL, retry_of_action
 from kvmha.resources.virtual_domain.migration import disk_copy_state
 from kvmha.resources.virtual_domain.starting import (
-    first_answer,
+    boot_mark,
     peer_check,
     pools_and_networks,
     site_guard,
@@ -303,7 +303,7 @@ class GuestStart:
         firmware.trust(agent, identified)
         code = self._adopt_running(identified)
         if code == codes.SUCCESS:
-            awaited = first_answer.mark_booting(agent, identified)
+            awaited = boot_mark.mark_booting(agent, identified)
             wait = f"; waiting for its {awaited}" if awaited else ""
             agent.report.log(f"started {identified.name} ({identified.uuid}){wait}")
             utilization.write(agent, identified, self.libvirt)
