@@ -9,7 +9,7 @@ import {badge, controls} from "./widgets.js";
 /** @type {Record<string, string>} */
 const LEVELS = {
     running: "well", stopped: "none", away: "none",
-    starting: "none", monitoring: "none", stopping: "none", paused: "none",
+    starting: "none", booting: "none", monitoring: "none", stopping: "none", paused: "none",
     failed: "bad", "not known": "bad", gone: "bad", blocked: "bad", crashed: "bad", frozen: "bad", "runs twice": "bad",
 };
 
@@ -39,7 +39,8 @@ export function listGuests(status) {
         const {name, nodes, usual_s: seconds, limit_s: limit, is_within: isWithin, said, remark} = guest;
         const backup = backups.get(name), state = formatState(guest);
         return {
-            name, nodes, state, said, isLost: guest.run_state === "lost", isRunning: guest.run_state === "running",
+            name, nodes, state, said, isLost: guest.run_state === "lost",
+            isRunning: ["running", "booting"].includes(guest.run_state),
             memory: sizes.get(name)?.memory_mib ?? null, cpus: sizes.get(name)?.cpus ?? null,
             // Without the seconds of a wait, which would draw the view anew each time.
             remark: guest.current_wait ? `it waits for ${guest.current_wait.guests.join(", ")}` : remark,

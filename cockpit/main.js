@@ -11,7 +11,7 @@ import {guestsView} from "./guests-view.js";
 import {imagesView} from "./images-view.js";
 import {jobList} from "./job-dialog.js";
 import {readJobs} from "./jobs.js";
-import {labelOf, lossList, needsLook, renderPoints} from "./points.js";
+import {causeList, labelOf, needsLook, renderPoints} from "./points.js";
 import {tasksView} from "./tasks.js";
 import {followTheme} from "./theme.js";
 import {badge, busy, card, notice} from "./widgets.js";
@@ -24,7 +24,7 @@ const VERDICTS = {well: "Protected", reduced: "Protection is reduced", bad: "Not
 const TABS = {"": "Cluster", guests: "Guests", images: "Images", tasks: "Tasks"};
 
 const title = el("div"), tabs = el("div"), limited = el("div"), jobs = jobList(), content = el("div");
-const losses = lossList();
+const causes = causeList();
 
 let feed = /** @type {Feed | null} */ (null), stopFeed = () => {};
 let view = /** @type {View | null} */ (null), viewName = "", hiddenTimer = 0;
@@ -85,7 +85,7 @@ function render() {
             "a", {href: `#/${tab}`, "aria-current": tab === (path[0] ?? "") && "page"}, label,
         )),
     ));
-    losses.update(status, feed?.at ?? 0);
+    causes.update(status, feed?.at ?? 0);
     jobs.hidden = !access.isAdmin || Boolean(feed?.isLost);
     limited.hidden = access.isAdmin || !status;
     const [name, makeView] = status ? chooseView(status, path) : ["", null];
@@ -126,7 +126,7 @@ function startAfresh() {
 }
 
 followTheme();
-document.body.append(el("header", {}, title, tabs), el("main", {}, losses.element, limited, jobs, content));
+document.body.append(el("header", {}, title, tabs), el("main", {}, causes.element, limited, jobs, content));
 cockpit.addEventListener("locationchanged", render);
 cockpit.addEventListener("visibilitychange", changeVisibility);
 watchAccess(startAfresh);

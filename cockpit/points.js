@@ -1,4 +1,4 @@
-// The points of the status with their remedies, and the nodes that are lost.
+// The points of the status with their remedies, its causes, and the nodes that were lost.
 
 import {access} from "./access.js";
 import {openAction} from "./action-dialog.js";
@@ -29,7 +29,7 @@ function withButtons(sentence, commands) {
     return [...parts, letters.slice(end).join("")];
 }
 
-/** @param {Point} point */
+/** @param {Pick<Point, "said" | "remedy" | "commands">} point */
 function renderSentences({said, remedy, commands = []}) {
     const findIn = (/** @type {string} */ key) => commands.filter(command => command.key === key);
     return el(
@@ -77,27 +77,51 @@ export function renderNotice(point) {
     return notice(point.level === "well" ? "none" : point.level, labelOf(point), renderSentences(point));
 }
 
-/** Return the place of the lost nodes. That of a node which is back can be dismissed, in this browser. */
-export function lossList() {
-    const element = el("div", {class: "stack losses"});
+/** @param {number | null} at @param {number} now */
+function describeSince(at, now) {
+    return at ? `${formatTime(at)} (${formatAge(Math.max(now - at, 0), 60)})` : "";
+}
+
+/** @param {Cause} cause @param {string} level @param {string} since */
+function renderCause({said, effects, remedy, commands = []}, level, since) {
+    return notice(
+        level, said, since && el("span", {}, since), ...effects.map(effect => el("p", {}, `${effect}.`)),
+        remedy && renderSentences({said: "", remedy, commands: commands.filter(({key}) => key === "remedy")}),
+    );
+}
+
+/** @param {NodeLoss} loss @param {string} since @param {() => void} dismiss */
+function renderLoss({level, said, fenced_at: fencedAt, outcome}, since, dismiss) {
+    return notice(
+        level, said, since && el("span", {}, since),
+        level !== "bad" && el("div", {class: "controls"}, button("Dismiss", dismiss, "link")),
+        outcome && el("p", {class: fencedAt ? "sentence" : ""}, `${outcome}.`),
+    );
+}
+
+/** Return the place of what is broken, and of the nodes that are back. Those can be dismissed, in this browser. */
+export function causeList() {
+    const element = el("div", {class: "stack causes"});
     const keyOf = (/** @type {NodeLoss} */ {node}) => `${DISMISSED} ${node}`;
     /** @param {Status | null} status @param {number} now */
     function update(status, now) {
-        const losses = (status?.losses ?? [])
-            .filter(loss => loss.level === "bad" || localStorage.getItem(keyOf(loss)) !== String(loss.fenced_at))
-            .map(loss => ({...loss, age: loss.fenced_at && formatAge(Math.max(now - loss.fenced_at, 0), 60)}));
-        const point = status?.points.find(({name}) => name === "nodes");
-        const remedy = point?.remedy ? {...point, said: ""} : null;
-        showList(element, losses.map(loss => ({loss, remedy})), ({loss}) => loss.node, ({loss}) => notice(
-            loss.level, loss.said,
-            loss.fenced_at ? el("span", {}, `${formatTime(loss.fenced_at)} (${loss.age})`) : null,
-            loss.level !== "bad" && el("div", {class: "controls"}, button("Dismiss", () => {
-                localStorage.setItem(keyOf(loss), String(loss.fenced_at));
+        const causes = status?.causes ?? [];
+        const hosts = causes.filter(({part}) => part === "host").flatMap(({subjects}) => subjects);
+        const lost = (status?.losses ?? []).filter(({level}) => level === "bad").map(({node}) => node);
+        const losses = (status?.losses ?? []).filter(loss => loss.level === "bad"
+            ? !hosts.includes(loss.node) : localStorage.getItem(keyOf(loss)) !== String(loss.fenced_at));
+        const levelOf = (/** @type {Cause} */ {part, subjects}) => part === "host" && lost.includes(subjects[0])
+            ? "bad" : status?.level ?? "";
+        const items = [
+            ...causes.map(cause => ({cause, level: levelOf(cause), since: describeSince(cause.since, now)})),
+            ...losses.map(loss => ({loss, since: describeSince(loss.fenced_at, now)})),
+        ];
+        showList(element, items, item => "cause" in item ? item.cause.said : item.loss.node, item => "cause" in item
+            ? renderCause(item.cause, item.level, item.since)
+            : renderLoss(item.loss, item.since, () => {
+                localStorage.setItem(keyOf(item.loss), String(item.loss.fenced_at));
                 update(status, now);
-            }, "link")),
-            loss.outcome && el("p", {class: loss.fenced_at ? "sentence" : ""}, `${loss.outcome}.`),
-            loss.level === "bad" && remedy && renderSentences(remedy),
-        ));
+            }));
     }
     return {element, update};
 }

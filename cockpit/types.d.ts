@@ -30,6 +30,11 @@ interface Point {
     name: string, level: string, said: string, remedy: string, guests?: string[], commands?: RemedyCommand[],
 }
 
+interface Cause {
+    part: string, subjects: string[], said: string, remedy: string, effects: string[], since: number | null,
+    commands?: RemedyCommand[],
+}
+
 interface NodeLoss { node: string, level: string, said: string, fenced_at: number | null, outcome: string }
 
 interface Guest {
@@ -48,7 +53,7 @@ interface Pool {
 
 interface Status {
     cluster: string, level: string, is_quorate: boolean | null, points: Point[], guests: Guest[], room: NodeRoom[],
-    pools?: Pool[], unread: string[], losses?: NodeLoss[],
+    pools?: Pool[], unread: string[], losses?: NodeLoss[], causes?: Cause[],
     backups: {guest: string, age_s: number | null, at: number | null, is_well: boolean}[],
     resources: {name: string, memory_mib: number | null, cpus: number | null}[],
 }

@@ -19,7 +19,7 @@ BAD: Final = "bad"
 UNKNOWN: Final = "unknown"
 
 Part = Literal[
-    "host", "disk", "link", "pool", "file system", "fence device", "libvirt", "clock", "certificate", "guest"
+    "host", "disk", "link", "share", "pool", "file system", "fence device", "libvirt", "clock", "certificate", "guest"
 ]
 """What can be broken. An earlier one may explain a later one."""
 

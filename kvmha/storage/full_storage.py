@@ -6,6 +6,7 @@ import errno
 import os
 
 from kvmha.host import CommandError
+from kvmha.policy.guests.guest_state import IS_FULL, OVER_QUOTA
 from kvmha.storage import guest_user
 from kvmha.tools.block import block_device, dmsetup
 from kvmha.tools.ceph import cluster, health
@@ -42,7 +43,7 @@ def find_lack_of_room(host: Host, written: WrittenDisk, *, timeout: float) -> st
         number = _try_write(host, written.disk.path, max(deadline - host.now(), 0.2))
     except (CommandError, OSError):
         return ""
-    problems = {errno.ENOSPC: "is full", errno.EDQUOT: "is over its quota"}
+    problems = {errno.ENOSPC: IS_FULL, errno.EDQUOT: OVER_QUOTA}
     return f"{name_storage(written)} {problems[number]}" if number else ""
 
 

@@ -233,7 +233,7 @@ def test_a_lost_node_comes_first_and_its_guest_is_not_said_to_be_off_until_it_is
         page.click("Cluster", "nav")
         assert "Drain" not in page.find(f"{card('Nodes')} tr", "lost, not fenced").text
         page.keep_screenshots("unfenced")
-        page.click("kvmha cluster start --without n2", ".losses")
+        page.click("kvmha cluster start --without n2", ".causes")
         page.find("dialog small", "this node has no power")
         assert page.text(".command") == "kvmha cluster start --without n2"
         page.click("Cancel")
@@ -244,10 +244,10 @@ def test_a_lost_node_comes_first_and_its_guest_is_not_said_to_be_off_until_it_is
     finally:
         cluster.run("n1", *device, "--delete-parameter", "target-role", ok=None)
         cluster.restore()
-    page.find(".losses .reduced", "n2 was fenced, and is back")
-    while page.has(".losses button", "Dismiss"):
-        page.click("Dismiss", ".losses")
-    assert not page.has(".losses .notice")
+    page.find(".causes .reduced", "n2 was fenced, and is back")
+    while page.has(".causes button", "Dismiss"):
+        page.click("Dismiss", ".causes")
+    assert not page.has(".causes .notice", "was fenced")
 
 
 def test_a_guest_has_the_points_that_name_it_and_their_remedy_is_a_button(cluster, page):

@@ -49,6 +49,7 @@ def commands(text):
 def simplify(line):
     """Return a line without what differs from run to run."""
     line = re.sub(r"\d+ minutes? ago", "just now", line)
+    line = re.sub(r"(?<=  )booting(?=  )", "running", line)
     line = re.sub(r"in the last \d+ minutes", "in the last minute", line)
     return " ".join(re.sub(r"\d+(?:[.:]\d+)*", "0", line).split())
 

@@ -53,6 +53,19 @@ for (const button of list.querySelectorAll("button")) {
 document.title = JSON.stringify({text: list.querySelector(".remedy").textContent, buttons});
 """
 
+SHOW_CAUSES = """
+import {access} from "./access.js";
+import {causeList} from "./points.js";
+access.isAdmin = true;
+const {element, update} = causeList();
+update(%s, 1400);
+const read = selector => [...element.querySelectorAll(selector)].map(each => each.textContent);
+document.title = JSON.stringify({
+    titles: read("strong"), bad: read(".bad strong"), ages: read(".notice > span").map(text => text.slice(20)),
+    lines: read(".notice > p"), buttons: read("button"),
+});
+"""
+
 CONNECT = """
 import {serialConsole} from "./serial.js";
 const ends = [];
@@ -91,6 +104,31 @@ def test_only_whole_remedies_for_this_node_are_buttons_and_a_change_follows_its_
             "kvmha undrain n1": ["undrain n1 --dry-run", "undrain n1"],
             "kvmha migrate web1 NODE": ["migrate web1 --dry-run", "migrate web1"],
         },
+    }
+
+
+def test_the_page_begins_with_the_causes_and_names_a_lost_node_once(run_script):
+    host = {
+        "part": "host",
+        "subjects": ["n1"],
+        "said": "n1 is offline",
+        "since": 1000,
+        "effects": ["web1 waits"],
+    }
+    drained = {"part": "host", "subjects": ["n3"], "said": "n3 is in standby", "since": None, "effects": []}
+    causes = [{**host, "remedy": "bring n1 back"}, {**drained, "remedy": advise("kvmha undrain n3")}]
+    losses = [
+        {"node": node, "level": level, "said": f"{node} was fenced", "fenced_at": 1000, "outcome": ""}
+        for node, level in (("n1", "bad"), ("n2", "reduced"))
+    ]
+    status = {"level": "reduced", "points": [], "causes": causes, "losses": losses}
+    remedy_commands.add_commands(status, "n2")
+    assert run_script(SHOW_CAUSES, status) == {
+        "titles": ["n1 is offline", "n3 is in standby", "n2 was fenced"],
+        "bad": ["n1 is offline"],
+        "ages": ["(6 minutes ago)"] * 2,
+        "lines": ["web1 waits."],
+        "buttons": ["kvmha undrain n3", "Dismiss"],
     }
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 
 from kvmha.host import Host
+from kvmha.policy.guests import run_state
+from kvmha.policy.protection import ProtectionStatus
 from kvmha.policy.recovery.outage_end import GUEST_AGENT, SERVICE, OutageEnd
 from kvmha.record import Record
 from kvmha.store.attributes import BOOTING
@@ -26,3 +28,15 @@ def gather_booting(host: Host) -> dict[str, Boot]:
         for guest, awaited, until in re.findall(r"([^\s,]+),(\w+),(\d+)", text)
         if host.wall_clock() < int(until)
     }
+
+
+def with_boots(host: Host, status: ProtectionStatus) -> ProtectionStatus:
+    """Return a status in which a guest is not running before its first answer."""
+    boots = gather_booting(host) if any(guest.run_state == run_state.RUNNING for guest in status.guests) else {}
+    guests = (
+        guest.replace(run_state=run_state.BOOTING, remark=f"its {boot.awaited} has not answered yet")
+        if (boot := boots.get(guest.name)) and (guest.run_state, guest.nodes) == (run_state.RUNNING, (boot.node,))
+        else guest
+        for guest in status.guests
+    )
+    return status.replace(guests=tuple(guests))

@@ -57,8 +57,11 @@ def with_findings(
     bad = {point.code for point in status.points if point.level == BAD}
     ages = _find_ages(findings, reports) if findings and reports is not None else [""] * len(findings)
     points = [
-        _make_point(each, age, snapshot) for each, age in zip(findings, ages) if SAID_BY.get(each.code) not in bad
+        _make_point(each, age, snapshot).replace(is_explained=_lacks_share(each, status))
+        for each, age in zip(findings, ages)
+        if SAID_BY.get(each.code) not in bad
     ]
+    points.sort(key=lambda point: point.is_explained)
     if len(points) > MOST_LINES:
         more = f"{len(points) - MOST_LINES + 1} more"
         points[MOST_LINES - 1 :] = [points[MOST_LINES - 1].replace(said=more, remedy=advise(CHECK), guests=(), part="")]
@@ -72,6 +75,14 @@ def with_findings(
         points=(*status.points, *points),
         guests=tuple(_without_time(guest, reasons.get(guest.name, "")) for guest in status.guests),
         failed_rules=tuple(dict.fromkeys(finding.code for finding in findings)),
+    )
+
+
+def _lacks_share(finding: Problem, status: ProtectionStatus) -> bool:
+    """Tell whether a finding is about a disk on a share that a node has not mounted."""
+    shares = (point for point in status.points if point.part == "share" and point.node)
+    return finding.code == "local-disk" and any(
+        finding.said.startswith(f"{share.subject}/") and {*finding.subjects} <= {*share.guests} for share in shares
     )
 
 

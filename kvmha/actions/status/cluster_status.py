@@ -14,6 +14,7 @@ from kvmha.actions.guest_config import lost_configurations
 from kvmha.actions.status import (
     alert_status,
     bookkeeping_status,
+    booting_guests,
     check_table,
     clock_status,
     command_status,
@@ -39,11 +40,12 @@ from kvmha.policy import migration_prediction, protection
 from kvmha.policy.cluster import stopped_resources
 from kvmha.policy.cluster.claims import Claim
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
+from kvmha.policy.disks import disk_places
 from kvmha.policy.disks.pools import MAKING
 from kvmha.policy.drbd.redundancy import Redundancy
 from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.policy.hosts import early_warnings
-from kvmha.policy.protection import NOT_ASKED, ProtectionStatus, drbd_roles, libvirt_point, recovery_verdict
+from kvmha.policy.protection import NOT_ASKED, ProtectionStatus, drbd_roles, libvirt_point, recovery_verdict, shares
 from kvmha.policy.protection.broken_parts import DiskHome
 from kvmha.policy.protection.causes import diagnose
 from kvmha.policy.protection.data_points import find_failed_disks
@@ -57,8 +59,9 @@ from kvmha.remedy import Advice, advise, remedies_of, with_condition
 from kvmha.store.attributes import HELD_ROLE
 from kvmha.store.blocks import DISKS
 from kvmha.tools import drbd
+from kvmha.tools.linux import mountinfo
 from kvmha.tools.pacemaker import crm_mon, crm_simulate, node_attributes
-from kvmha.tools.pacemaker.cib import Cib, guest_order, node_status, own_properties, pool_disks
+from kvmha.tools.pacemaker.cib import Cib, disk_records, guest_order, node_status, own_properties, pool_disks
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 from kvmha.tools.qemu import qemu_process
 
@@ -134,6 +137,7 @@ def gather_status(
         status = _with_losses(status, as_watched(snapshot, of_libvirt), scheduler, answers)
     after = guest_order.read_after(source.document.records)
     status = guest_waits.with_predicted_waits(status, snapshot, after)
+    status = _with_shares(host, status, snapshot, source)
     status = _with_check(host, libvirt_point.with_answers(status, snapshot, of_libvirt), snapshot, source, live.reports)
     status = status.with_more(*server_room_losses.make_points(snapshot), *live.power)
     status = status.with_more(*lost_definitions.make_points(source.document.text))
@@ -160,7 +164,16 @@ def gather_status(
         status = status.replace(losses=_list_losses(host, snapshot, source, source.status))
     if stopped_resources.is_start_delayed(snapshot):
         status = status.replace(points=tuple(map(_postpone_changes, status.points)))
-    return snapshot, diagnose(status, snapshot, live.redundancies, _list_homes(snapshot, source), here)
+    status = diagnose(status, snapshot, live.redundancies, _list_homes(snapshot, source), here)
+    return snapshot, status if source.status is None else booting_guests.with_boots(host, status)
+
+
+def _with_shares(host: Host, status: ProtectionStatus, snapshot: ClusterSnapshot, source: Source) -> ProtectionStatus:
+    records = disk_records.read(source.document.root).values()
+    paths = {path for record in records for path, place in record.places.items() if place == disk_places.SHARED}
+    if not paths or source.status is None:
+        return status
+    return shares.with_shares(status, snapshot, paths, [each.point for each in mountinfo.read(host) if each.is_shared])
 
 
 def _list_homes(snapshot: ClusterSnapshot, source: Source) -> dict[str, DiskHome]:

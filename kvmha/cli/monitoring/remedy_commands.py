@@ -19,8 +19,8 @@ ONLY_SHOW = ("--dry-run", "--show", "alerts")
 
 
 def add_commands(status: dict[str, Any], node: str) -> None:
-    """Give each point of ``format_status`` its ``commands`` for a node; ``key`` says which of its texts has each."""
-    for point in status["points"]:
+    """Give each point and cause of ``format_status`` its ``commands`` for a node; ``key`` is the text with each."""
+    for point in (*status["points"], *status.get("causes", ())):
         point["commands"] = [
             {"key": key, **command} for key in ("said", "remedy") for command in list_commands(point[key], node)
         ]

@@ -18,7 +18,10 @@ from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, Problem
 
 STYLES = {WELL: "green", REDUCED: "yellow", BAD: "bold red", UNKNOWN: "yellow"}
 
-GUEST_STYLES = {"running": STYLES[WELL], "starting": "", "monitoring": "", "stopping": "", "stopped": "", "paused": ""}
+GUEST_STYLES = {
+    "running": STYLES[WELL],
+    **dict.fromkeys(("starting", "booting", "monitoring", "stopping", "stopped", "paused"), ""),
+}
 """The states of ordinary work. Where one is a fault, a point says so."""
 
 GAP = 2
@@ -60,15 +63,20 @@ def _format_cause(cause: Cause, now: float | None, width: int) -> Text:
 def _group_guests(status: ProtectionStatus) -> Table:
     """Return a row for the guests of each state and node. Of those that are not in trouble it names a few."""
     names: dict[tuple[str, str], list[str]] = {}
-    for guest in sorted(status.guests, key=lambda each: (each.shown_state in GUEST_STYLES, each.nodes)):
+    for guest in sorted(status.guests, key=lambda each: (not _is_trouble(each.shown_state), each.nodes)):
         names.setdefault((guest.shown_state, " ".join(guest.nodes) or "-"), []).append(guest.name)
     table = Table(box=None, padding=(0, GAP, 0, 0), header_style="bold")
     for name in ("state", "on", "guests"):
         table.add_column(name, overflow="fold")
     for (state, nodes), guests in names.items():
-        shown = format_first(guests, MOST_NAMED if state in GUEST_STYLES else len(guests))
+        shown = format_first(guests, len(guests) if _is_trouble(state) else MOST_NAMED)
         table.add_row(Text(state, style=GUEST_STYLES.get(state, STYLES[REDUCED])), nodes, Text(shown))
     return table
+
+
+def _is_trouble(state: str) -> bool:
+    """Beside a cause a pause may be its effect."""
+    return state not in GUEST_STYLES or state == "paused"
 
 
 def _points_table(points: Sequence[Problem], width: int) -> Table:

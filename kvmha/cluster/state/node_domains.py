@@ -18,7 +18,7 @@ from kvmha.cluster.state.guest_processes import libvirt_uri
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.cluster.state.missing_files import LIBVIRT_FOLDER, URI
 from kvmha.cluster.state.node_facts import read_definition
-from kvmha.host import CommandError, Host
+from kvmha.host import CommandError, CommandTimeout, Host
 from kvmha.nodes import own_name
 from kvmha.policy.guests.guest import GuestIdentity, GuestState
 from kvmha.policy.guests.run_state import DiskWriter, LibvirtAnswers
@@ -48,6 +48,7 @@ class _Round(Record):
 
     domains: Mapping[str, Mapping[GuestIdentity, GuestState]]
     errors: Mapping[str, str]
+    unreached: tuple[str, ...]
 
 
 class NodeDomains:
@@ -107,7 +108,14 @@ class NodeDomains:
         read = {guest.id: known[path] for guest in guests if (path := definition_path(guest.params)) in known}
         unknown = {node: _select_unknown(domains, identities.values()) for node, domains in first.domains.items()}
         writers = _find_writers(host, live, status, read, _query_definitions(host, uris, unknown)) if read else {}
-        return LibvirtAnswers(answered=answered, silent=silent, unasked=unasked, copies=copies, disk_writers=writers)
+        return LibvirtAnswers(
+            answered=answered,
+            silent=silent,
+            unreached=first.unreached,
+            unasked=unasked,
+            copies=copies,
+            disk_writers=writers,
+        )
 
     def list_others(self, host: Host, live: Cib, status: ClusterStatus, node: str) -> tuple[str, ...]:
         """Return the domains of a node that the cluster does not run there. Raises CommandError."""
@@ -126,14 +134,17 @@ class NodeDomains:
         ]
         domains = {}
         errors = {}
+        unreached = []
         for node, answer in zip(uris, host.call_in_parallel(calls, what="libvirt", timeout=ANSWER_S + 1.0)):
             if isinstance(answer, CommandError):
                 errors[node] = str(answer)
+                if uris[node] != URI and isinstance(answer, (CommandTimeout, libvirt.LibvirtSilent)):
+                    unreached.append(node)
             elif isinstance(answer, BaseException):
                 raise answer
             else:
                 domains[node] = answer
-        return _Round(domains=domains, errors=errors)
+        return _Round(domains=domains, errors=errors, unreached=tuple(unreached))
 
     def _query_node(self, host: Host, node: str, uri: str, *, is_online: bool) -> Mapping[GuestIdentity, GuestState]:
         def refuse_lost_node() -> None:

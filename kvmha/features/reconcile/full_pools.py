@@ -10,6 +10,7 @@ Invariant: only a guest with the mark of such a pause is resumed, and none of wh
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Mapping
 
 from kvmha import alert
@@ -29,15 +30,20 @@ from kvmha.policy.disks.pools import PoolDisk
 from kvmha.policy.guests import guest_state
 from kvmha.policy.guests.guest import GuestState
 from kvmha.remedy import with_remedy
+from kvmha.store.attributes import TIGHT_POOLS
 from kvmha.tools.block import thin_pools
 from kvmha.tools.block.dmsetup import PoolSpace
 from kvmha.tools.block.lvm import ThinPool
 from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.pacemaker import node_attributes
 from kvmha.tools.pacemaker.cib import pool_disks
 from kvmha.tools.qemu import qemu_process
 
 STATE_FILE = "thin-pools"
 """Of a pool that is tight: its used ``data`` and ``metadata`` ``at`` the last look, and whether it was ``full``."""
+
+OF_OTHERS = "others"
+"""In the place of a pool: by node, the tight pools at the last look."""
 
 PARTS = ("data", "metadata")
 
@@ -65,12 +71,28 @@ def guard_thin_pools(live: LiveCluster, say: Callable[[str], None]) -> bool:
     has_changed = [guard.run(space) for guard, space in zip(guards, spaces.values())]
     for guard in guards:
         guard.room.send_alerts()
-    if resumed or any(has_changed):
+    if _exchange_tight_pools(live, spaces) or resumed or any(has_changed):
         # kvmha status shows the last sample.
         measurement.measure_pools(open_pools(host, say))
     if errors := errors + [error for guard in guards for error in guard.errors]:
         raise UserError("; ".join(errors))
     return waiting == resumed and not any(space.is_tight for space in spaces.values())
+
+
+def _exchange_tight_pools(live: LiveCluster, spaces: Mapping[str, PoolSpace]) -> bool:
+    """Publish which pools are tight here, and tell whether that has changed on another node."""
+    host = live.host
+    published = node_attributes.try_of_all_nodes(host, TIGHT_POOLS)
+    own = " ".join(place for place, space in spaces.items() if space.is_tight)
+    # This only tells: a pool is guarded also without it.
+    with contextlib.suppress(CommandError, OSError):
+        if own != published.get(live.here, ""):
+            node_attributes.write(host, TIGHT_POOLS, own)
+        others = {node: places for node, places in published.items() if places and node != live.here}
+        if others != state_file.read(host, STATE_FILE, OF_OTHERS):
+            state_file.write(host, STATE_FILE, OF_OTHERS, others)
+            return True
+    return False
 
 
 def _list_guests(live: LiveCluster) -> list[GuestResource]:

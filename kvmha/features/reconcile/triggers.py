@@ -167,7 +167,7 @@ def shares(node: Observer) -> object:
 
 
 def thin_pools(node: Observer) -> object:
-    """The limit for writes to a full one, and those that are tight, have a metadata snapshot, or do not zero."""
+    """The limit for writes to a full one; those that are tight on any node, have a snapshot, or do not zero."""
     if not node.find("/sys/module/dm_thin_pool"):
         return None
     pools = dmsetup.parse_thin_pools(node.query(*dmsetup.THIN_POOLS_ARGV))
@@ -177,6 +177,7 @@ def thin_pools(node: Observer) -> object:
         {name: (pool.is_tight, pool.has_snapshot) for name, pool in pools.items()},
         node.find("/var/lib/kvmha/thin-metadata/*"),
         without_zeroing and without_zeroing + node.find("/sys/class/block/drbd*/slaves/*"),
+        _query_attribute(node, "kvmha-tight-pools"),
     )
 
 

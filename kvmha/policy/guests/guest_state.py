@@ -56,6 +56,12 @@ HANGS = "hangs: its QEMU does not answer libvirt"
 ENDED = "has ended:"
 """In the monitor's reason, of a guest whose process has gone without the cluster."""
 
+STALLS = "stands still"
+LOST_EVERYWHERE = "is lost on all nodes"
+IS_FULL = "is full"
+OVER_QUOTA = "is over its quota"
+"""In the monitor's reason, of a guest's storage."""
+
 RESUMED_FILE = "VirtualDomain-resumed"
 """The state file with the process that on_ioerror=resume has resumed."""
 

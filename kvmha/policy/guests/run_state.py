@@ -19,6 +19,7 @@ if TYPE_CHECKING:
 
 RunState = Literal[
     "running",
+    "booting",
     "stopped",
     "failed",
     "lost",
@@ -39,6 +40,7 @@ RunState = Literal[
     "away",
 ]
 RUNNING: Final = "running"
+BOOTING: Final = "booting"
 STOPPED: Final = "stopped"
 FAILED: Final = "failed"
 LOST: Final = "lost"
@@ -88,6 +90,8 @@ class LibvirtAnswers(Record):
     answered: tuple[str, ...] = ()
     silent: Mapping[str, str] = {}
     """By node whose daemon gives no answer, the error."""
+    unreached: tuple[str, ...] = ()
+    """Other nodes whose answer has timed out: the fault may be the network's."""
     unasked: tuple[str, ...] = ()
     """Nodes that are online, and whose daemon this user has no way to."""
     copies: Mapping[str, Mapping[str, GuestState]] = {}

@@ -15,6 +15,7 @@ from kvmha.policy.guests.guest_state import ENDED, HANGS, STUCK
 from kvmha.policy.networks import cut_networks
 from kvmha.policy.protection.data_points import find_failed_disks
 from kvmha.policy.protection.records import ROOM, ProtectionStatus
+from kvmha.policy.protection.shares import FAULTY_PATH
 from kvmha.problem import REDUCED, WELL, Problem
 from kvmha.record import Record
 
@@ -59,6 +60,8 @@ class BrokenParts:
         """By guest that has crashed or hangs, its monitor's last word."""
         self._cut = cut_networks.parse_node_reports({node.name: node.attributes for node in snapshot.members}).keys()
         self._devices = {name for point in status.points if point.part == "fence device" for name in point.subjects}
+        self._shares = [point for point in status.points if point.part == "share"]
+        self._on_shares = {name for share in self._shares for name in share.guests}
 
     def list_nodes(self, disk: str) -> set[str]:
         """Return the nodes that run a replica of a DRBD resource."""
@@ -94,7 +97,9 @@ class BrokenParts:
             "recovery": lambda: self._cost_failover(point.guests),
             "disks": lambda: is_reduced and all(map(self._explains_disk, set(self._disk_of.values()))),
             "drbd here": lambda: is_reduced and bool(point.subjects) and self._is_disk_hit(point.subjects[0]),
-            "pools": lambda: not point.part and not self._pools.isdisjoint(point.subjects),
+            "pools": lambda: (
+                not point.part and (not self._pools.isdisjoint(point.subjects) or self._names_share(point))
+            ),
             "actions": lambda: is_reduced and self._explains_actions(),
             "constraints": lambda: all(map(self._explains_hold, snapshot.own_constraints)),
             "resources": lambda: all(map(self._explains_stop, stopped_resources.find_stopped(snapshot))),
@@ -104,7 +109,10 @@ class BrokenParts:
         return self._has_any() and point.code in tests and tests[point.code]()
 
     def _has_any(self) -> bool:
-        return any((self.hosts, self.disks, self.parted, self.guests, self._cut, self._devices))
+        return any((self.hosts, self.disks, self.parted, self.guests, self._cut, self._devices, self._shares))
+
+    def _names_share(self, point: Problem) -> bool:
+        return any(share.subject and f" {share.subject}/" in point.said for share in self._shares)
 
     def _has_lost_host(self) -> bool:
         return any(node.name in self.hosts and not node.is_online for node in self._snapshot.members)
@@ -123,7 +131,8 @@ class BrokenParts:
 
     def _cost_failover(self, names: Sequence[str]) -> bool:
         guests = (guest for guest in self._snapshot.guests if guest.name in names)
-        is_hit = (guest.name in self.guests or any(map(self._is_disk_hit, guest.disks)) for guest in guests)
+        ill = self._on_shares.union(self.guests)
+        is_hit = (guest.name in ill or any(map(self._is_disk_hit, guest.disks)) for guest in guests)
         return bool(names) and (bool(self.hosts) or all(is_hit))
 
     def _is_disk_hit(self, disk: str) -> bool:
@@ -145,7 +154,15 @@ class BrokenParts:
         if name in self._disk_of:
             is_on_dead_disk = self._disk_of[name] in self.disks.get(failure.node, ())
             return is_on_dead_disk or (failure.rc in DEGRADED and self._is_disk_hit(self._disk_of[name]))
-        return name in self._devices or self._is_guests_own(failure) or self._is_cut_address(name, failure.node)
+        is_of_part = name in self._devices or self._is_of_share(failure)
+        return is_of_part or self._is_guests_own(failure) or self._is_cut_address(name, failure.node)
+
+    def _is_of_share(self, failure: FailedOperation) -> bool:
+        """Tell whether a start has lacked a share, or a monitor has found that one fails."""
+        nodes = {share.node for share in self._shares if failure.resource in share.guests}
+        if failure.operation == "start":
+            return failure.node in nodes
+        return "" in nodes and bool(FAULTY_PATH.search(failure.reason))
 
     def _is_cut_address(self, name: str, node: str) -> bool:
         resource = self._snapshot.resource(name)

@@ -42,7 +42,7 @@ def diagnose(
     suspended = {each.resource for each in local if each.is_suspended}
     waiting = {guest.name for guest in snapshot.on(here) if suspended.intersection(guest.disks)}
     status = status.replace(guests=tuple(_with_standstill(guest, guest.name in waiting) for guest in status.guests))
-    points = [point.replace(is_explained=broken.explains(point)) for point in status.points]
+    points = [point.replace(is_explained=point.is_explained or broken.explains(point)) for point in status.points]
     named = [point for point in points if point.part and not point.is_explained]
     causes = [
         *(_describe_host(status, snapshot, node, named) for node in sorted(broken.hosts)),
@@ -51,9 +51,12 @@ def diagnose(
         *_describe_named(snapshot, [point for point in named if not _is_of_host(point, broken.hosts)]),
         *_describe_guests(status, snapshot, broken),
     ]
-    causes.sort(key=lambda cause: get_args(Part).index(cause.part))
-    if causes and causes[0].part in COST_FAILOVER:
-        causes[0] = causes[0].replace(effects=(*causes[0].effects, *_describe_risks(status.guests)))
+    # A node that a person has drained is not broken.
+    drained = {(node.name,) for node in snapshot.members if node.is_standby and node.is_online and not node.is_unclean}
+    causes.sort(key=lambda each: (each.part == "host" and each.subjects in drained, get_args(Part).index(each.part)))
+    first = next((index for index, cause in enumerate(causes) if cause.part in COST_FAILOVER), None)
+    if first is not None:
+        causes[first] = causes[first].replace(effects=(*causes[first].effects, *_describe_risks(status.guests)))
     explained = (point.replace(is_explained=True) if point.part else point for point in points)
     return status.replace(points=tuple(explained), causes=tuple(causes))
 
@@ -131,15 +134,25 @@ def _describe_named(snapshot: ClusterSnapshot, points: Sequence[Problem]) -> Ite
     titles = {"pool": "pool ", "clock": "the clock of ", "fence device": "the fence device "}
     for point in points:
         assert point.part, "the caller has chosen these"
-        fenced = [node.name for node in snapshot.members if any(each.name in point.subjects for each in node.fencing)]
-        is_device = point.part == "fence device" and bool(fenced)
+        failures = (each for each in snapshot.failures if each.resource in point.subjects)
+        times = [each.at for each in failures] if point.part == "fence device" else [point.at]
         yield Cause(
             part=point.part,
             subjects=point.subjects,
             said=titles.get(point.part, "") + point.said,
             remedy=point.remedy,
-            effects=(f"if {format_list(fenced, 'or')} dies, its guests may have to wait for a person",) * is_device,
+            effects=tuple(_describe_effects(snapshot, point)),
+            since=min(filter(None, times), default=None),
         )
+
+
+def _describe_effects(snapshot: ClusterSnapshot, point: Problem) -> Iterator[str]:
+    if point.part == "fence device":
+        fenced = [node.name for node in snapshot.members if any(each.name in point.subjects for each in node.fencing)]
+        if fenced:
+            yield f"if {format_list(fenced, 'or')} dies, its guests may have to wait for a person"
+    elif point.part == "share":
+        yield f"{_name(point.guests)} cannot {f'start on {point.node}' if point.node else 'write to it'}"
 
 
 def _describe_guests(status: ProtectionStatus, snapshot: ClusterSnapshot, broken: BrokenParts) -> Iterator[Cause]:

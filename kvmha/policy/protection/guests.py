@@ -138,6 +138,8 @@ def _judge_guest(
     if fencing is None or fencing.fails:
         why = "without quorum" if outlook is not None and not outlook.acting else "its node cannot be fenced"
         return status.replace(is_within=False if guest.limit_s is not None else None, said=f"{NOT_BACK}: {why}")
+    if _has_only_dead_levels(snapshot, guest.nodes[0]):
+        return status.replace(said="not known whether it would come back: the fence device of its node has failed")
     decided = action_times.time_of_decision(snapshot, action_times.time_to_detect_loss(snapshot))
     fenced = decided.plus(timing.TimeRange(least_s=fencing.least_s, usual_s=fencing.usual_s, most_s=fencing.most_s))
     queue = queues[guest.nodes[0]]
@@ -155,6 +157,16 @@ def _judge_guest(
     until = "until it answers" if guest.boot_s else "until it runs"
     locks = f"; its storage stays locked for {guest.lock_s:g} s" if guest.lock_s else ""
     return status.replace(usual_s=usual, is_within=within, said=until + locks)
+
+
+def _has_only_dead_levels(snapshot: ClusterSnapshot, name: str) -> bool:
+    """Tell whether each way to fence a node needs a device that has failed, and that no node has started again."""
+    (node,) = (each for each in snapshot.members if each.name == name)
+    failed = {failure.resource for failure in snapshot.failures}
+    working = {each.name for each in snapshot.resources if each.nodes and not each.pending and not each.is_failed}
+    levels = {device.level for device in node.fencing}
+    dead_levels = {device.level for device in node.fencing if device.name in failed - working}
+    return bool(levels) and levels == dead_levels and not node.has_watchdog_fencing
 
 
 def _with_missing_files(cluster: placement.PlacementCluster, guest: GuestProtection) -> GuestProtection:

@@ -34,7 +34,8 @@ def with_answers(status: ProtectionStatus, snapshot: ClusterSnapshot, answers: L
         remedy = advise("systemctl status libvirtd", node=next(iter(answers.silent)))
         remedy += "; if it runs, check the way of migrations"
         point = Problem(code=POINT, level=level, said=message, remedy=remedy)
-        points.append(point.replace(part="libvirt", subjects=tuple(answers.silent)))
+        is_certain = answers.silent.keys().isdisjoint(answers.unreached)
+        points.append(point.replace(part="libvirt" if is_certain else "", subjects=tuple(answers.silent)))
     if not points and answers.answered:
         unasked = f"; cannot be asked from here on {', '.join(answers.unasked)}" if answers.unasked else ""
         points = [Problem(code=POINT, level=WELL, said=f"answers on {', '.join(answers.answered)}{unasked}")]

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.ocf import state_file
+from kvmha.policy.guests.guest_state import STALLS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -51,7 +52,7 @@ def find_stall(agent: VirtualDomain, status_xml: str, disks: str) -> str:
                 _read_rbd(host, status_xml, place, limit)
         except CommandTimeout:
             lack = _report_full_pool(agent, status_xml, target) if kind == RBD else ""
-            return f"the storage of {target} stands still: {lack or f'{place} has not answered for {limit:.0f} s'}"
+            return f"the storage of {target} {STALLS}: {lack or f'{place} has not answered for {limit:.0f} s'}"
         except (CommandError, OSError):
             # An error is an answer, and QEMU has it too if it matters.
             continue

@@ -8,6 +8,7 @@ from functools import partial
 from kvmha.host import CommandError, CommandTimeout
 from kvmha.nodes.access import NodeAccess
 from kvmha.ocf import state_file
+from kvmha.policy.guests.guest_state import LOST_EVERYWHERE
 from kvmha.record import Record
 from kvmha.resources.virtual_domain import guest_alert
 from kvmha.resources.virtual_domain.starting import peer_check
@@ -50,7 +51,7 @@ class OtherNodes(Record):
 
     def describe(self, fault: str) -> str:
         """Return the words that follow "its storage", for a fault of this node that no other is known to lack."""
-        return f"is lost on all nodes: {fault}" if self.is_lost else f"is not known to work on another node: {fault}"
+        return f"{LOST_EVERYWHERE}: {fault}" if self.is_lost else f"is not known to work on another node: {fault}"
 
 
 def answer_s(agent: VirtualDomain) -> float:
