@@ -18,6 +18,8 @@ def set_wrong(world, name, ahead_s):
     """Have a host's clock jump, so that it is so many seconds ahead; behind, if they are negative."""
     world.nodes[name].clock_ahead_s = ahead_s
     world.note(f"{name}: its clock is {ahead_s:+} s wrong" if ahead_s else f"{name}: its clock is right")
+    if ahead_s:
+        world.note_fault("clock", name)
     world.changed()
 
 

@@ -16,6 +16,7 @@ def fail_disk(world, name, group=None, *, is_gone=True):
     for each in [group] if group else sorted({pool.partition("/")[0] for pool in lvm.pools}):
         world.note(f"{name}: the disk of {each} fails")
         lvm.fail_group(each, is_gone=is_gone)
+        world.note_fault("disk", name)
     for replica in node.part(drbd.Drbd).replicas.values():
         if replica.lower and replica.lower.has_failed:
             drbd.drop_disk(replica)

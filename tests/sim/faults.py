@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import errno
+
 from tests.sim import hangs, invariants
 from tests.sim.guests import END
 from tests.sim.tools import qemu
@@ -70,10 +72,12 @@ def inject(world, kind, node, command=None):
         world.cut_line()
     elif kind == UPLINK:
         node.part(Links).set_uplink(False)
+        world.note_fault("link", node.name)
     elif kind == NETWORK_RESTART:
         node.part(Links).restart()
     elif kind == NO_UPLINK:
         node.part(Links).lose_uplinks()
+        world.note_fault("link", node.name)
     elif kind == UNKNOWN_DOMAIN:
         _start_scratch(node)
     elif kind == REPLICATION:
@@ -81,14 +85,27 @@ def inject(world, kind, node, command=None):
     elif kind == FULL_VAR:
         world.note(f"{node.name}: /var is full")
         node.files.fill("/var")
+        world.note_fault("file system", node.name)
     elif kind == PANIC:
         for guest in qemu.running(node):
             guest.panic()
+            if guest.has_agent or not guest.is_live:
+                # Nothing else shows it outside of the guest.
+                world.note_fault("guest", guest.name)
     elif kind == MIGRATION_PORTS:
         node.part(Firewall).rejects_migrations = True
     elif kind == LATE_SHARE:
         node.unmount_shares()
     return kind == ERROR
+
+
+def fail_share(world, path, number=errno.EIO):
+    """Have the server of a share answer the guests with an error."""
+    node = next(node for node in world.nodes.values() if any(mount[0] == path for mount in node.mounts))
+    node.files.get(path).volume.refusal = number
+    world.note(f"the server of {path} fails")
+    world.note_fault("share", node.name)
+    world.changed()
 
 
 def _find_scratch(node):

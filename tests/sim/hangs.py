@@ -25,6 +25,7 @@ def hang_main_loop(guest):
     """Have the main loop of a QEMU wait for a pipe, until a signal comes. Its system stands still."""
     guest.world.note(f"{guest.name}: its QEMU hangs")
     guest.has_hung_loop = True
+    guest.world.note_fault("guest", guest.name)
     guest.process.proc_files["wchan"] = "wait_for_partner"
     guest.world.changed()
 

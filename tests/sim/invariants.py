@@ -225,6 +225,7 @@ def check_status(world):
 
 
 def _check_recovery(world, lost, places):
+    world.is_trial = True
     try:
         cut_power(world, world.nodes[lost])
         world.nodes[lost].is_broken = True
@@ -256,4 +257,5 @@ def excuse(world, node):
 
 def cut_power(world, node):
     excuse(world, node)
+    world.note_fault("host", node.name)
     node.power_off()

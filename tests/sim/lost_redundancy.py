@@ -19,6 +19,7 @@ def kill_link(world, name):
         node.part(Corosync).has_spare_link = True
     world.nodes[name].part(Corosync).dead_links = {1}
     world.note(f"{name}: corosync's link 1 is dead")
+    world.note_fault("link", name)
     world.changed()
 
 
@@ -33,7 +34,14 @@ def age_certificates(world, name, days, paths=LIBVIRT_FILES):
     for path in LIBVIRT_FILES:
         files.put(path, _make_certificate(world.wall_clock() + days * 86_400 if path in paths else x509.NO_END))
     world.note(f"{name}: its certificates end in {days} days")
+    world.note_fault("certificate", name)
     world.changed()
+
+
+def has_ending_certificate(node):
+    """Tell whether a node has one that ends within 90 days."""
+    texts = (node.files.read(path).decode() for path in LIBVIRT_FILES if node.files.find(path))
+    return any(each.ends_at < node.wall_clock() + 90 * 86_400 for text in texts for each in x509.parse(text))
 
 
 def end_all(world):

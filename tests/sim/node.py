@@ -117,6 +117,7 @@ class Node(Parts):
             self.unmounted.append((path, self.files.get(path), *mount[1:]))
             self.files.put(path, Folder(self.files.get("/").volume))
             self.world.note(f"{self.name}: {path} is not mounted")
+            self.world.note_fault("share", self.name)
             self.world.network_changed()
 
     def mount_shares(self):

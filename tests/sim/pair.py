@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.cluster.description import cluster_yaml, render
+from kvmha.policy.disks.thin_room import TIGHT_PERCENT
 from kvmha.policy.values.units import GIB, MIB
 from kvmha.tools.drbd import shared_secret
 from kvmha.tools.pacemaker import cib
@@ -61,6 +62,9 @@ def fill_pool(world, node, percent):
     other = lvm.volumes["vg0/other"] = ThinVolume("vg0/other", pool, 1000 * CHUNK, ())
     other.blocks = {chunk: -chunk for chunk in range(1000)}
     pool.size = round(pool.used * 100 / percent)
+    if percent >= TIGHT_PERCENT:
+        # A pool with more room is measured every five minutes.
+        world.note_fault("pool", node)
 
 
 def describe_state(world):

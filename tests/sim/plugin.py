@@ -17,6 +17,7 @@ def judge(stories):
 
 def pytest_addoption(parser):
     parser.addoption("--seed", type=int, help="run the random walk of the simulation with this seed only")
+    parser.addoption("--diagnosis", action="store_true", help="hold all simulated stories to the invariant Diagnosis")
 
 
 def pytest_configure(config):
@@ -24,6 +25,7 @@ def pytest_configure(config):
     config.addinivalue_line(
         "markers", "forged(what): the story ends in a state that misleads kvmha, so without Remedies"
     )
+    config.addinivalue_line("markers", "diagnosed: the story is held to Diagnosis, but for the quick run")
 
 
 def pytest_runtest_setup(item):
@@ -33,6 +35,10 @@ def pytest_runtest_setup(item):
     if stories := sys.modules.get("tests.sim.stories"):
         stories.close_all()
         stories.remedies.is_checked = not is_quick_run and not item.get_closest_marker("forged")
+        # --seed repeats a walk of the soak.
+        is_wanted = item.config.option.diagnosis or item.config.option.seed is not None
+        is_wanted = is_wanted or item.get_closest_marker("diagnosed")
+        stories.diagnosis.is_checked = stories.remedies.is_checked and bool(is_wanted)
     if item.nodeid.startswith("tests/sim/") and not shutil.which("crm_simulate", path="/usr/sbin:/usr/bin"):
         pytest.skip("needs pacemaker-cli-utils")
 
@@ -43,6 +49,8 @@ def pytest_runtest_call(item):
     tried.clear()
     remedies = getattr(sys.modules.get("tests.sim.remedies"), "counts", Counter())
     remedies.clear()
+    diagnoses = getattr(sys.modules.get("tests.sim.diagnosis"), "counts", Counter())
+    diagnoses.clear()
     try:
         result = yield
         end_stories(item)
@@ -50,6 +58,7 @@ def pytest_runtest_call(item):
     finally:
         item.user_properties += [("crash points", dict(tried))] if tried else []
         item.user_properties += [("remedies", dict(remedies))] if remedies else []
+        item.user_properties += [("diagnoses", dict(diagnoses))] if diagnoses else []
 
 
 def end_stories(item):
@@ -61,7 +70,7 @@ def end_stories(item):
 
 
 def pytest_terminal_summary(terminalreporter):
-    for what in ("crash points", "remedies"):
+    for what in ("crash points", "remedies", "diagnoses"):
         total = Counter()
         for outcome in ("passed", "failed"):
             for report in terminalreporter.stats.get(outcome, ()):

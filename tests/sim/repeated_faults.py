@@ -79,6 +79,7 @@ def begin_removals(world, name=ADDRESS):
 def begin_crashes(world, guest):
     """Have a guest's QEMU die within seconds of each start, on all nodes."""
     world.part(RepeatedFaults).guests.add(guest)
+    world.note_fault("guest", guest)
     world.part(RepeatedFaults).begin()
 
 

@@ -12,7 +12,7 @@ import traceback
 from collections import Counter
 from pathlib import Path
 
-from tests.sim import remedies
+from tests.sim import diagnosis, remedies
 from tests.sim.ill_walk import IllNfsWalk, IllWalk
 from tests.sim.programs import NotPlayed
 from tests.sim.site_walk import SiteWalk
@@ -37,6 +37,8 @@ def soak(minutes, first_seed, kinds=KINDS):
         print(f"{count} walks {end}")
     for what, count in remedies.counts.most_common() if ends else ():
         print(f"{count} remedies {what}")
+    for what, count in diagnosis.counts.most_common() if ends else ():
+        print(f"{count} diagnoses: {what}")
     return 1 if ends["failed"] else 130 if interrupts else 0
 
 
@@ -78,4 +80,5 @@ if __name__ == "__main__":
     parser.add_argument("first_seed", type=int, nargs="?", default=random.randrange(10**9))
     parser.add_argument("--on", action="append", choices=KINDS, help="walk only on this kind of cluster")
     arguments = parser.parse_args()
+    diagnosis.is_checked = True
     sys.exit(soak(arguments.minutes, arguments.first_seed, arguments.on or KINDS))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.sim import faults, recovery, remedies, silence
+from tests.sim import diagnosis, faults, recovery, remedies, silence
 from tests.sim.bystanders import Bystanders
 from tests.sim.tools import timers
 from tests.sim.tools.services import Services
@@ -15,6 +15,7 @@ begun = {}
 def begin(world):
     """Begin a story in a copy of a stored world, and return that."""
     world.part(Bystanders).begin_story()
+    world.part(diagnosis.Diagnosis)
     world.part(recovery.Countdown).restart()
     for closed in [each for each in begun if each.is_over]:
         del begun[closed]

@@ -60,7 +60,7 @@ class World(Parts):
         self.is_over = False
         """Whether the story has ended, by ``close`` or by a violation."""
         self.is_trial = False
-        """Whether this is the copy in which an operator tries remedies. No fault ends by itself there."""
+        """Whether this is a copy in which an invariant tries something. No fault ends by itself there."""
         self.part(Bystanders)
 
     def add_node(self, name, addresses=()):
@@ -280,6 +280,8 @@ class World(Parts):
         """Cut all links of a node to the others, or mend them. Storage and management controllers stay."""
         node.is_cut_off = is_cut_off
         self.note(f"{node.name}: links {'cut' if is_cut_off else 'mended'}")
+        if is_cut_off:
+            self.note_fault("host", node.name)
         self.network_changed()
 
     def cut_line(self, is_cut=True):
@@ -292,6 +294,8 @@ class World(Parts):
         """Cut the network of one program, or mend it."""
         self.cut_paths = self.cut_paths | {path} if is_cut else self.cut_paths - {path}
         self.note(f"the path of {path} is {'cut' if is_cut else 'mended'}")
+        if is_cut and path == "drbd":
+            self.note_fault("link", min(self.nodes))
         self.network_changed()
 
     def network_changed(self):
@@ -331,6 +335,10 @@ class World(Parts):
 
     def note(self, text):
         self.events.append((self.clock, text))
+
+    def note_fault(self, part, name):
+        """Record what a story has broken: a part in the words of status, of this node; or a guest."""
+        self.tell_parts("fault_began", part, name)
 
     def story(self, last=40):
         """Return the last events, a line each."""
