@@ -8,6 +8,7 @@ import pytest
 
 from kvmha.features.adopt import adopt_plan
 from kvmha.host import Host
+from kvmha.policy.cluster.adoption import TO_KVMHA
 from kvmha.tools.pacemaker import cib, crm_simulate
 
 pytestmark = pytest.mark.pacemaker_tools
@@ -77,7 +78,7 @@ def running(tmp_path_factory) -> str:
 
 
 def planned(text: str) -> adopt_plan.AdoptPlan:
-    plan = adopt_plan.make_plan(cib.parse(text), (), adopt_plan.TO_KVMHA, lambda _agent: NAMES, {})
+    plan = adopt_plan.make_plan(cib.parse(text), (), TO_KVMHA, lambda _agent: NAMES, {})
     assert [swap.resource for swap in plan.swaps] == ["r0", "web1"]
     assert plan.refusals == ()
     return plan

@@ -15,6 +15,7 @@ from kvmha.cluster.description import cluster_yaml
 from kvmha.features.adopt import adopt_plan
 from kvmha.features.apply import apply_plan, fence_trial
 from kvmha.host import Host
+from kvmha.policy.cluster.adoption import TO_KVMHA
 from kvmha.store.files import CIB_DRAFTS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, fence_delay, history_marks, kept_stopped, move_constraint, stay_constraint
@@ -84,7 +85,7 @@ def applied(cluster, wanted):
 
 def adoption(host):
     known = frozenset({"config", "monitor_scripts"})
-    return adopt_plan.make_plan(cib.parse(cib.query(host)), ("old1",), adopt_plan.TO_KVMHA, lambda _agent: known, {})
+    return adopt_plan.make_plan(cib.parse(cib.query(host)), ("old1",), TO_KVMHA, lambda _agent: known, {})
 
 
 MARKS = history_marks.make_name(LATER, "n1.example.org")

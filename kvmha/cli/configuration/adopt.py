@@ -6,11 +6,12 @@ import argparse
 
 from kvmha.cli.output import ChangeReport, start_report
 from kvmha.errors import UserError
-from kvmha.features.adopt import adopt_plan, live_plan
+from kvmha.features.adopt import live_plan
 from kvmha.features.adopt.adopt_plan import AdoptPlan, Swap
 from kvmha.features.adopt.adopt_steps import Proof
 from kvmha.features.adopt.run import run_adoption
 from kvmha.host import Host
+from kvmha.policy.cluster.adoption import TO_KVMHA, TO_SHELL
 from kvmha.record import plain
 from kvmha.remedy import advise
 
@@ -20,7 +21,7 @@ def handler(args: argparse.Namespace, host: Host) -> int:
     if bool(args.resources) == args.all:
         raise UserError("give either the names of resources, or --all")
     report = start_report(args)
-    plan = live_plan.make_plan(host, tuple(args.resources), adopt_plan.TO_SHELL if args.back else adopt_plan.TO_KVMHA)
+    plan = live_plan.make_plan(host, tuple(args.resources), TO_SHELL if args.back else TO_KVMHA)
     if not plan.swaps:
         report.step(f"no resource of {'kvmha' if args.back else 'the shell agents'} is left to change")
         report.finish(resources=[])
@@ -77,7 +78,7 @@ def _print_proofs(proofs: tuple[Proof, ...], plan: AdoptPlan, report: ChangeRepo
             print(f"    {run if not run.is_known else f'the same {run}'}")
         if proof.restarts_on:
             print("    Pacemaker restarts it when a parameter is changed, unless it was moved or started before")
-    if plan.direction == adopt_plan.TO_KVMHA:
+    if plan.direction == TO_KVMHA:
         print(
             "for a cluster without a cluster.yaml, this writes a first one: "
             + advise("kvmha cluster describe cluster.yaml", blanks=["cluster.yaml"])

@@ -24,6 +24,7 @@ from kvmha.cluster.check.rule import (
 from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.guest_stacks import GuestStacks
 from kvmha.cluster.facts.records import KEPT, GuestFacts
+from kvmha.policy.cluster.adoption import ADOPTING, advise_continuation
 from kvmha.policy.cluster.cluster_snapshot import parse_score
 from kvmha.policy.disks.disk_places import OTHER_DISK
 from kvmha.policy.guests import guest_uses
@@ -79,13 +80,12 @@ def _check_guest_unmanaged(facts: Facts) -> Iterator[Problem]:
             setting = "maintenance=true"
         if setting:
             name = setting.partition("=")[0]
+            step = advise_step(f"pcs resource meta {guest.id} {name}=", condition="when the maintenance is done")
             yield Problem(
                 subject=guest.id,
                 said="the cluster does not recover this guest",
                 chain=setting,
-                by_hand=(
-                    advise_step(f"pcs resource meta {guest.id} {name}=", condition="when the maintenance is done"),
-                ),
+                by_hand=(advise_continuation(guest.id, meta[ADOPTING]) if ADOPTING in meta else step,),
             )
 
 

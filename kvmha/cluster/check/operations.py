@@ -11,6 +11,8 @@ from kvmha.cluster.facts import Facts
 from kvmha.cluster.facts.records import GuestFacts
 from kvmha.policy import timing
 from kvmha.problem import FAILOVER, PROTECTION, Problem
+from kvmha.remedy import advise
+from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Operation, is_true, parse_interval_ms, parse_timeout_ms
 
 QUICK_SHUTDOWN_S = 10.0
@@ -104,7 +106,17 @@ def _check_start_timeout(facts: Facts) -> Iterator[Problem]:
 def _check_lock_timeout(facts: Facts) -> Iterator[Problem]:
     for guest in facts.guests:
         limits = find_short_timeout("start", guest, facts) if guest.lock_s else None
-        if limits:
+        if guest.lock_s and guest.resource.agent != GUEST_AGENT:
+            yield Problem(
+                subject=guest.id,
+                said="its agent does not wait for locks: after the loss of the guest's node, the start fails on "
+                "every other node",
+                chain=f"locks of a lost node {guest.lock_s:g} s; {guest.resource.agent} tries once",
+                by_hand=(advise(f"kvmha adopt {guest.id}", condition="while all nodes are online:"),),
+                # Then the cluster forgets the failures, and tries again.
+                is_assumed=bool(parse_interval_ms(guest.resource.meta.get("failure-timeout", "0"))),
+            )
+        elif limits:
             yield Problem(
                 subject=guest.id,
                 said="start timeout too short: after the loss of the guest's node, the start fails before the "

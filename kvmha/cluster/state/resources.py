@@ -12,6 +12,7 @@ from kvmha.cluster.facts.records import ADDRESS_AGENTS, DRBD_AGENTS, GUEST_AGENT
 from kvmha.cluster.state import durations
 from kvmha.cluster.state.dependencies import Dependencies, find_clone, max_instances
 from kvmha.policy.cluster import cluster_snapshot
+from kvmha.policy.cluster.adoption import ADOPTING
 from kvmha.policy.cluster.cluster_snapshot import ResourceKind, ShownRole, parse_score
 from kvmha.policy.drbd.promotion import FAILED_IN_USE, PromotionScores, parse_scores
 from kvmha.policy.guests.guest_uses import SAME_ON_NODE
@@ -94,6 +95,20 @@ def _with_taken_ports(facts: Facts, resources: list[cluster_snapshot.Resource]) 
     return list(by_name.values())
 
 
+def _find_unmanaging(cib: Cib, resource: Resource) -> str:
+    """Return from where a resource inherits that the cluster leaves it alone."""
+
+    def is_unmanaged(meta: Mapping[str, str]) -> bool:
+        return is_true(meta.get("maintenance", "")) or not is_true(meta.get("is-managed", ""), default=True)
+
+    owner: Resource | None = resource
+    while owner is not None and not is_unmanaged(owner.meta):
+        owner = cib.resource(owner.parent) if owner.parent else None
+    if owner is None:
+        return cluster_snapshot.DEFAULTS if is_unmanaged(cib.resource_defaults) else ""
+    return "" if owner is resource else owner.id
+
+
 def _resource(
     facts: Facts,
     cib: Cib,
@@ -124,6 +139,8 @@ def _resource(
         or bool(dependencies.lacks_ticket(resource.id, promoted=True)),
         target_role=cast("ShownRole", full.meta.get("target-role", "Started")),
         is_move_deferred=deferred_moves.MARK in full.meta,
+        unmanaged_by=_find_unmanaging(cib, resource),
+        adoption=full.meta.get(ADOPTING, ""),
         is_at_other_site=full.meta.get(LEAVING, "").startswith(kept_stopped.SITE),
         priority=numbers["priority"],
         stickiness=numbers["resource-stickiness"],

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping
 from kvmha.errors import UserError
 from kvmha.features.adopt import adopt_parameters, adopt_utilization
 from kvmha.ocf.tracing import TRACE_PARAMS
+from kvmha.policy.cluster.adoption import ADOPTING, TO_KVMHA, TO_SHELL
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.blocks import FIRMWARE
@@ -15,12 +16,6 @@ from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import Element, editor, own_properties
 
 ParameterNames = Callable[[str], "frozenset[str] | None"]
-
-ADOPTING = "kvmha-adopt"
-"""The meta attribute that marks a resource as being adopted, and the end of that block's id."""
-
-TO_KVMHA = "forth"
-TO_SHELL = "back"
 
 
 class Swap(Record):

@@ -23,6 +23,7 @@ from kvmha.features.adopt import adopt_plan
 from kvmha.features.adopt.adopt_plan import AdoptPlan
 from kvmha.features.adopt.start_places import StartPlaces
 from kvmha.host import CommandError, Host
+from kvmha.policy.cluster.adoption import TO_KVMHA
 from kvmha.record import Record
 from kvmha.remedy import advise, join, with_remedy
 from kvmha.resources.virtual_domain.guest_name import DOUBT
@@ -150,9 +151,7 @@ class Adoption:
 
     def _require_replicas_in_sync(self) -> None:
         """Raise AdoptError for replicas that are not in sync: the new agent would remove their scores."""
-        replicas = [
-            swap for swap in self._plan.swaps if swap.is_replica and self._plan.direction == adopt_plan.TO_KVMHA
-        ]
+        replicas = [swap for swap in self._plan.swaps if swap.is_replica and self._plan.direction == TO_KVMHA]
         attributes = node_status.transient_attributes(self._live.refresh().root) if replicas else {}
         for swap in replicas:
             best = read_score_scale(swap.new_params).best
@@ -170,7 +169,7 @@ class Adoption:
     def _save_originals(self) -> None:
         """Save agent and parameters of each resource for the way back; what an earlier run saved stays."""
         for swap in self._plan.swaps:
-            if self._plan.direction == adopt_plan.TO_KVMHA and not swap.is_done:
+            if self._plan.direction == TO_KVMHA and not swap.is_done:
                 values: dict[str, object] = {
                     "resource": swap.resource,
                     "agent": swap.old_agent,
@@ -231,7 +230,7 @@ class Adoption:
 
     def _list_replaced(self) -> list[str]:
         """Return the resources that have got kvmha's agent from an interrupted run."""
-        is_forth = self._plan.direction == adopt_plan.TO_KVMHA
+        is_forth = self._plan.direction == TO_KVMHA
         return [swap.resource for swap in self._plan.swaps if swap.is_done and is_forth]
 
     def _require_no_new_ban(self, old_bans: set[tuple[str, str]]) -> None:

@@ -6,10 +6,11 @@ from collections.abc import Callable
 
 from kvmha.actions.command_frame.frame import UnfinishedError, operate
 from kvmha.errors import UserError
-from kvmha.features.adopt import adopt_plan, adopt_steps
+from kvmha.features.adopt import adopt_steps
 from kvmha.features.adopt.adopt_plan import AdoptPlan
 from kvmha.features.adopt.adopt_steps import Proof
 from kvmha.host import Host
+from kvmha.policy.cluster.adoption import TO_SHELL
 from kvmha.policy.cluster.claims import CONTROL
 from kvmha.remedy import join
 
@@ -17,7 +18,7 @@ from kvmha.remedy import join
 def run_adoption(host: Host, plan: AdoptPlan, say: Callable[[str], None], *, is_dry_run: bool) -> tuple[Proof, ...]:
     """Return the proofs that nothing was restarted; none in a dry run. Raises UserError, CommandError."""
     names = [swap.resource for swap in plan.swaps]
-    details = "--back" if plan.direction == adopt_plan.TO_SHELL else ""
+    details = "--back" if plan.direction == TO_SHELL else ""
     with operate(host, "adopt", *names, kind=CONTROL, details=details, is_dry_run=is_dry_run) as operation:
         if plan.refusals:
             raise UserError(join("\n", plan.refusals))

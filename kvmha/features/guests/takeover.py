@@ -21,6 +21,7 @@ from kvmha.features.adopt import adopt_plan, adopt_steps, adopt_utilization
 from kvmha.features.adopt.adopt_plan import AdoptPlan, Swap
 from kvmha.features.adopt.adopt_steps import Proof
 from kvmha.host import CommandError, Host
+from kvmha.policy.cluster.adoption import ADOPTING
 from kvmha.record import Record
 from kvmha.remedy import about, advise
 from kvmha.tools.domain import graphics_passwords
@@ -53,9 +54,7 @@ class Takeover(Record):
 
 def is_needed(resource: Resource) -> bool:
     """Tell whether the cluster does not keep the guest's definition yet, or an interrupted run has to go on."""
-    return resource.agent == GUEST_AGENT and (
-        not resource.params.get("definition") or adopt_plan.ADOPTING in resource.meta
-    )
+    return resource.agent == GUEST_AGENT and (not resource.params.get("definition") or ADOPTING in resource.meta)
 
 
 def plan_takeover(live: LiveCluster, resource: Resource, author: Author) -> Takeover:
@@ -100,7 +99,7 @@ def is_returned(root: Element, resource: Resource, planned: Takeover) -> bool:
     """Tell whether a guest has its definition from that file already, and no interrupted run has to go on."""
     return (
         resource.params == planned.swap.new_params
-        and adopt_plan.ADOPTING not in resource.meta
+        and ADOPTING not in resource.meta
         and planned.domain not in read_definitions(root)
     )
 
@@ -119,7 +118,7 @@ def _swap(resource: Resource, params: Mapping[str, str], size: definitions.Defin
         notes=(),
         refusals=(),
         monitor=None,
-        is_held=adopt_plan.ADOPTING in resource.meta,
+        is_held=ADOPTING in resource.meta,
         old_utilization=before,
         new_utilization=after,
     )

@@ -53,6 +53,9 @@ NodeKind = Literal["member", "remote"]
 MEMBER: Final = "member"
 REMOTE: Final = "remote"
 
+DEFAULTS = "the defaults"
+"""Those of all resources; no id has a space."""
+
 
 class NodeFenceDevice(Record):
     """A fence device as it bears on one node."""
@@ -148,6 +151,10 @@ class Resource(Record):
     """Until that is cleared, the cluster has it on the target too."""
     is_move_deferred: bool = False
     """kvmha has it unmanaged until the replica on its only target is well."""
+    unmanaged_by: str = ""
+    """The group or clone from which it has is-managed or maintenance, or ``DEFAULTS``; empty for its own."""
+    adoption: str = ""
+    """The direction of the change of its agent or definition, for which kvmha has it in maintenance."""
     is_orphaned: bool = False
     pending: PendingAction = ""
     clone_max: int | None = None

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 from kvmha.policy import quorum
 from kvmha.policy.cluster import stopped_resources
-from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
+from kvmha.policy.cluster.adoption import advise_continuation
+from kvmha.policy.cluster.cluster_snapshot import DEFAULTS, ClusterSnapshot, Node
 from kvmha.policy.fencing import survivor
 from kvmha.policy.maintenance import cold_start
 from kvmha.policy.protection.records import format_first_three
@@ -117,7 +118,11 @@ def judge_management(snapshot: ClusterSnapshot) -> Iterable[Problem]:
     guests = [guest for guest in unmanaged if not (guest.is_blocked or guest.is_move_deferred)]
     names = [guest.name for guest in guests]
     if guests:
-        remedy = advise(f"pcs resource meta {names[0]} is-managed= maintenance=", condition=_AFTER_WORK)
+        owner = guests[0].unmanaged_by or names[0]
+        where = "defaults update" if owner == DEFAULTS else f"meta {owner}"
+        remedy = advise(f"pcs resource {where} is-managed= maintenance=", condition=_AFTER_WORK)
+        if guests[0].adoption:
+            remedy = advise_continuation(names[0], guests[0].adoption)
         if any(node.is_maintenance and node.name in guests[0].nodes for node in snapshot.nodes):
             remedy = NODE_REMEDIES["in maintenance"].format(node=guests[0].nodes[0])
         yield point.replace(

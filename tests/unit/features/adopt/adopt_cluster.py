@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from kvmha.features.adopt import adopt_plan
+from kvmha.policy.cluster.adoption import TO_KVMHA
 from kvmha.resources.drbd.params import PARAMS as REPLICA
 from kvmha.resources.floating_ip.params import PARAMS as ADDRESS
 from kvmha.resources.virtual_domain.params import PARAMS as GUEST
@@ -34,7 +35,7 @@ CLUSTER = """\
 </resources><constraints/></configuration></cib>"""
 
 
-def make(text=CLUSTER, names=("web1",), direction=adopt_plan.TO_KVMHA, originals=None):
+def make(text=CLUSTER, names=("web1",), direction=TO_KVMHA, originals=None):
     return adopt_plan.make_plan(cib.parse(text), names, direction, KNOWN.get, originals or {})
 
 

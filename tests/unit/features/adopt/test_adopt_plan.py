@@ -6,6 +6,7 @@ import pytest
 
 from kvmha.errors import UserError
 from kvmha.features.adopt import adopt_plan
+from kvmha.policy.cluster.adoption import ADOPTING, TO_KVMHA, TO_SHELL
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor
 from tests.unit.features.adopt.adopt_cluster import CLUSTER, changed, make
@@ -53,7 +54,7 @@ def test_a_name_that_cannot_be_meant(name, message):
 
 
 def test_an_agent_that_is_not_installed_is_refused():
-    plan = adopt_plan.make_plan(cib.parse(CLUSTER), ("web1",), adopt_plan.TO_KVMHA, lambda _agent: None, {})
+    plan = adopt_plan.make_plan(cib.parse(CLUSTER), ("web1",), TO_KVMHA, lambda _agent: None, {})
     assert "not installed" in plan.refusals[0]
 
 
@@ -78,7 +79,7 @@ def test_all_the_way_forth_and_back_leaves_the_document_as_it_was():
     )  # fmt: skip
     assert seen.resource("web1").meta == {"priority": "5"}
     originals = {swap.resource: (swap.old_agent, swap.old_params) for swap in plan.swaps}
-    back = make(ours, ("web1", "vip"), adopt_plan.TO_SHELL, originals)
+    back = make(ours, ("web1", "vip"), TO_SHELL, originals)
     shell = changed(
         ours,
         (adopt_plan.start_maintenance, back),
@@ -103,7 +104,7 @@ def plan_way_back(name, original, since):
     before = set_parameters(CLUSTER, name, original)
     plan = make(before, (name,))
     now = set_parameters(changed(before, (adopt_plan.replace_agents, plan)), name, since)
-    return make(now, (name,), adopt_plan.TO_SHELL, {name: (plan.swaps[0].old_agent, original)}).swaps[0]
+    return make(now, (name,), TO_SHELL, {name: (plan.swaps[0].old_agent, original)}).swaps[0]
 
 
 @pytest.mark.parametrize(
@@ -141,17 +142,17 @@ def test_maintenance_is_a_block_of_its_own_and_comes_once():
     plan = make()
     held = changed(CLUSTER, (adopt_plan.start_maintenance, plan), (adopt_plan.start_maintenance, plan))
     meta = cib.parse(held).resource("web1").meta
-    assert (meta["maintenance"], meta[adopt_plan.ADOPTING], meta["priority"]) == ("true", "forth", "5")
+    assert (meta["maintenance"], meta[ADOPTING], meta["priority"]) == ("true", "forth", "5")
     assert cib.parse(changed(held, (adopt_plan.end_maintenance, plan))) == cib.parse(CLUSTER)
 
 
-@pytest.mark.parametrize("direction", [adopt_plan.TO_KVMHA, adopt_plan.TO_SHELL])
+@pytest.mark.parametrize("direction", [TO_KVMHA, TO_SHELL])
 @pytest.mark.parametrize("steps", [1, 2])
 def test_what_an_interrupted_run_left_is_taken_up_whatever_is_asked_for(direction, steps):
     first = make()
     left = changed(CLUSTER, *[(adopt_plan.start_maintenance, first), (adopt_plan.replace_agents, first)][:steps])
     originals = {"web1": (first.swaps[0].old_agent, first.swaps[0].old_params)}
-    names = ("vip",) if direction == adopt_plan.TO_KVMHA else ()
+    names = ("vip",) if direction == TO_KVMHA else ()
     plan = make(left, names, direction, originals)
     assert "web1" in [swap.resource for swap in plan.swaps]
     done = changed(
@@ -160,7 +161,7 @@ def test_what_an_interrupted_run_left_is_taken_up_whatever_is_asked_for(directio
         (adopt_plan.replace_agents, plan),
         (adopt_plan.end_maintenance, plan),
     )
-    wanted = "ocf:kvmha:VirtualDomain" if direction == adopt_plan.TO_KVMHA else "ocf:heartbeat:VirtualDomain"
+    wanted = "ocf:kvmha:VirtualDomain" if direction == TO_KVMHA else "ocf:heartbeat:VirtualDomain"
     assert cib.parse(done).resource("web1").agent == wanted
     assert "maintenance" not in cib.parse(done).resource("web1").meta
 
@@ -178,7 +179,7 @@ def test_a_monitor_that_was_added_goes_on_the_way_back():
     plan = make(scripted)
     ours = changed(scripted, (adopt_plan.replace_agents, plan))
     assert [op.options for op in cib.parse(ours).resource("web1").operations] == [{}, {"OCF_CHECK_LEVEL": "20"}]
-    back = make(ours, ("web1",), adopt_plan.TO_SHELL)
+    back = make(ours, ("web1",), TO_SHELL)
     assert [
         op.id for op in cib.parse(changed(ours, (adopt_plan.replace_agents, back))).resource("web1").operations
     ] == ["web1-mon"]

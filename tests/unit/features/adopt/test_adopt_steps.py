@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.cli.main import main
 from kvmha.features.adopt import adopt_plan, adopt_steps, live_plan
-from kvmha.features.adopt.adopt_plan import TO_KVMHA, TO_SHELL
+from kvmha.policy.cluster.adoption import TO_KVMHA, TO_SHELL
 from kvmha.tools.pacemaker import cib, crm_mon, crm_resource
 from tests.fakes import FakeHost
 from tests.unit.features.adopt.adopt_cluster import KNOWN, changed, make

@@ -7,6 +7,7 @@ import json
 import pytest
 
 from kvmha.features.adopt import adopt_plan, adopt_steps
+from kvmha.policy.cluster.adoption import TO_SHELL
 from kvmha.store.files import ORIGINALS
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor
@@ -75,7 +76,7 @@ def test_forth_a_guest_takes_what_ours_count_and_back_what_it_had(guest, offers,
         return
     (swap,) = plan.swaps
     back = adopt_plan.make_plan(
-        cib.parse(ours), ("web1",), adopt_plan.TO_SHELL, KNOWN.get, {"web1": (swap.old_agent, swap.old_params)},
+        cib.parse(ours), ("web1",), TO_SHELL, KNOWN.get, {"web1": (swap.old_agent, swap.old_params)},
         {"web1": swap.old_utilization},
     )  # fmt: skip
     assert cib.parse(changed(ours, (adopt_plan.replace_agents, back))) == cib.parse(before)
@@ -86,7 +87,7 @@ def test_back_the_shell_agent_does_not_write_what_no_node_offers(is_interrupted)
     known = {**KNOWN, "ocf:heartbeat:VirtualDomain": SHELL_NAMES}.get
     shell = cluster(WRITTEN, {"hv_memory": "9000", "cpu": "8"}, "balanced")
     left = changed(shell, (adopt_plan.start_maintenance if is_interrupted else adopt_plan.replace_agents, make(shell)))
-    plan = adopt_plan.make_plan(cib.parse(left), ("web1",), adopt_plan.TO_SHELL, known, {}, {"web1": WRITTEN})
+    plan = adopt_plan.make_plan(cib.parse(left), ("web1",), TO_SHELL, known, {}, {"web1": WRITTEN})
     after = cib.parse(changed(left, (adopt_plan.replace_agents, plan))).resource("web1")
     assert after.agent == "ocf:heartbeat:VirtualDomain"
     assert after.utilization == OURS

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.features.adopt import adopt_plan
 from kvmha.features.adopt.start_places import StartPlaces
 from kvmha.features.adopt.start_proof import StartProof
 from kvmha.nodes.access import NodeAccess
+from kvmha.policy.cluster.adoption import TO_KVMHA, TO_SHELL
 from kvmha.tools.pacemaker import crm_mon
 from tests.fakes import FakeHost
 from tests.unit.features.adopt.adopt_cluster import make
@@ -45,7 +45,7 @@ def read_places(text):
     return StartPlaces(text, crm_mon.parse(STATUS))
 
 
-def check(host, text=CLUSTER, direction=adopt_plan.TO_KVMHA):
+def check(host, text=CLUSTER, direction=TO_KVMHA):
     (swap,) = make(text, ("vma",), direction).swaps
     return StartProof(NodeAccess(host, "n1"), read_places(text)).check(swap.replace(notes=()))
 
@@ -72,12 +72,12 @@ def test_refusals_and_warnings_have_their_node():
 
 def test_the_shell_agent_is_asked_where_the_group_runs():
     invalid = (5, "", "ocf-exit-reason:environment is invalid\n")
-    assert check(Nodes(n1=invalid), ADOPTED, adopt_plan.TO_SHELL).refusals == ()
-    (refusal,) = check(Nodes(n2=invalid), ADOPTED, adopt_plan.TO_SHELL).refusals
+    assert check(Nodes(n1=invalid), ADOPTED, TO_SHELL).refusals == ()
+    (refusal,) = check(Nodes(n2=invalid), ADOPTED, TO_SHELL).refusals
     assert refusal.startswith("would not start on n2")
 
 
 def test_the_way_back_needs_no_login():
-    swap = check(Nodes(n1=(5, "", ""), n2=(255, "", "Permission denied\n")), ADOPTED, adopt_plan.TO_SHELL)
+    swap = check(Nodes(n1=(5, "", ""), n2=(255, "", "Permission denied\n")), ADOPTED, TO_SHELL)
     assert swap.refusals == ()
     assert swap.notes[-1].startswith("n2: start not checked")
