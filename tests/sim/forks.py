@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import pickle
 import signal
@@ -11,26 +12,8 @@ import warnings
 
 def call_in_fork(function):
     """Return what a function returns in a fork of this process, so that nothing changes here."""
-    reader, writer = os.pipe()
-    with warnings.catch_warnings():
-        # The child uses nothing of the thread that pytest-xdist has.
-        warnings.simplefilter("ignore", DeprecationWarning)
-        pid = os.fork()
-    if not pid:
-        try:
-            with open(writer, "wb") as pipe:
-                pickle.dump(_call(function), pipe)
-        finally:
-            os._exit(0)
-    os.close(writer)
-    try:
-        with open(reader, "rb") as pipe:
-            result, error = pickle.load(pipe)
-    finally:
-        os.kill(pid, signal.SIGKILL)
-        os.waitpid(pid, 0)
-    assert not error, error
-    return result
+    with keep_fork(function) as call:
+        return call()
 
 
 def _call(function):
@@ -38,3 +21,42 @@ def _call(function):
         return function(), ""
     except BaseException:
         return None, traceback.format_exc()
+
+
+@contextlib.contextmanager
+def keep_fork(function):
+    """Fork now, and yield what calls the function there, once: it finds all as it was before the block."""
+    (requests, requester), (reader, writer) = os.pipe(), os.pipe()
+    pid = _fork()
+    if not pid:
+        try:
+            os.close(requester)
+            with open(requests, "rb") as pipe:
+                arguments = pickle.load(pipe)
+            with open(writer, "wb") as pipe:
+                pickle.dump(_call(lambda: function(*arguments)), pipe)
+        finally:
+            os._exit(0)
+    os.close(requests)
+    os.close(writer)
+
+    def call(*arguments):
+        os.write(requester, pickle.dumps(arguments))
+        result, error = pickle.load(answers)
+        assert not error, error
+        return result
+
+    try:
+        with open(reader, "rb") as answers:
+            yield call
+    finally:
+        os.close(requester)
+        os.kill(pid, signal.SIGKILL)
+        os.waitpid(pid, 0)
+
+
+def _fork():
+    with warnings.catch_warnings():
+        # The child uses nothing of the thread that pytest-xdist has.
+        warnings.simplefilter("ignore", DeprecationWarning)
+        return os.fork()

@@ -1,30 +1,32 @@
 """Remedies: an operator types the first remedy of status, or of a refusal, where and as it is printed.
 
-That is never refused, and once the faults have ended the remedies lead to "well". The operator reads no sentence, only
-the fields of each Remedy, and works in a copy of the world: the story goes on as if nobody had looked.
+That works, unless the rule of ``hidden_faults`` excuses it, and once the faults have ended the remedies lead to "well".
+The operator reads no sentence, only the fields of each Remedy, and works in a copy of the world: the story goes on as
+if nobody had looked.
 """
 
 from __future__ import annotations
 
+import contextlib
 import json
+import re
 from collections import Counter
+from functools import partial
 
 # Loaded here, and so not once more in each fork.
 import kvmha.cli.monitoring.status  # noqa: F401
 from kvmha.actions.command_frame import unfinished
 from kvmha.cli import main
-from kvmha.policy.cluster.stopped_resources import NOT_STARTED
 from kvmha.remedy import Remedy, remedies_of
-from kvmha.tools.pacemaker import cib
-from tests.sim import invariants, recovery
-from tests.sim.forks import call_in_fork
+from kvmha.tools.pacemaker import cib, crm_mon
+from tests.sim import hidden_faults, invariants, recovery
+from tests.sim.forks import call_in_fork, keep_fork
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.programs import NotPlayed
+from tests.sim.tools import pcs, real_pacemaker
 from tests.sim.tools.corosync import Corosync
-from tests.sim.tools.drbd import Drbd
+from tests.sim.tools.drbd import Drbd, DrbdDevice
 from tests.sim.tools.drbd_replica import UP_TO_DATE
-from tests.sim.tools.firewall import Firewall
-from tests.sim.tools.images import NFS_LEASE_S
 from tests.sim.tools.pacemaker import Pacemaker
 from tests.sim.tools.systemd import Systemd
 from tests.sim.violation import Violation
@@ -33,8 +35,7 @@ INVARIANT = "Remedies"
 
 REFUSED = 2
 
-NOTICED_LATE = ("has lost contact with a node", "has shut down, and boots again: no quorum")
-"""What a command says that began before corosync noticed a loss."""
+STATUS = ("kvmha", "status", "--json")
 
 MOST_COMMANDS = 20
 
@@ -50,9 +51,9 @@ HARMLESS = (("guest", "start"), ("guest", "resume"))
 FAILURES = "status//lrm_rsc_op[@op-status!=-1][@rc-code!=0][@rc-code!=8][@rc-code!=7 or @interval!=0]"
 """The results in a CIB that are neither well, nor promoted, nor a probe's "not running"."""
 
-HELD_BY_ADOPTION = "/cib[@have-quorum='1']//meta_attributes/nvpair[@name='kvmha-adopt']"
+UNMANAGED = "//nvpair[starts-with(@name, 'maintenance')][@value='true'] | //nvpair[@name='is-managed'][@value='false']"
 
-SHELL_GUEST = "//primitive[@provider='heartbeat'][@type='VirtualDomain']"
+DISABLED = "//primitive[@id=$name]/meta_attributes/nvpair[@name='target-role'][@value='Stopped']"
 
 DECISIONS = frozenset(("--lost", "cluster.yaml"))
 """The words of the remedies whose conditions the end of all faults does not fulfil."""
@@ -68,7 +69,28 @@ counts = Counter()
 
 
 class HiddenFaultError(Exception):
-    """A remedy was accepted, and has then met what status cannot see."""
+    """A remedy has failed for a fault that its adviser could not know."""
+
+
+class Adviser:
+    """What status, or a command that is refused, has said on a node."""
+
+    def __init__(self, world, node, argv=STATUS, done=None):
+        """Ask it, unless ``done`` has its answer."""
+        self.world, self.node, self.argv = world, node, argv
+        self.hosts = hidden_faults.describe_hosts(world)
+        self.done = done or (world.run(node, *argv) if world.nodes[node].is_up else None)
+        self.points = _parse_points(self.done.out) if argv == STATUS and self.done and self.done.out else []
+        self.remedies = [remedy for point in self.points for remedy in parse_remedies(point)]
+        said = [f"{point['name']}: {point['said']}" for point in self.points if point["level"] != "well"]
+        if argv != STATUS and self.done and self.done.rc == REFUSED:
+            self.remedies = remedies_of(self.done.err, self.done.out)[:1]
+            said = self.done.err.splitlines()
+        self.statements = {re.sub(r"\b\d[\d.:]*( (s|min|h|(second|minute|hour|day)s?)\b)?", "", each) for each in said}
+        """What it finds wrong, without the numbers that time changes."""
+
+    def ask_again(self):
+        return Adviser(self.world, self.node, self.argv)
 
 
 def check_status(world, *, is_whole, may_have_flaws=False):
@@ -93,13 +115,13 @@ def check_refusal(world, node, done, up_before=()):
     ``up_before`` are the nodes that were up at its start. It cannot know that one of them dies before it has ended.
     """
     operator = Operator(world, is_whole=False)
-    advised = remedies_of(done.err, done.out) if done.rc == REFUSED else ()
-    if advised and advised[0].node in up_before and not world.nodes[advised[0].node].is_up:
-        counts["stopped by the death of its host during the refused command"] += 1
-        return
+    adviser = Adviser(world, node, tuple(done.argv), done)
     stays_up = world.nodes[node].is_up and not world.nodes[node].part(Systemd).ending
-    if is_checked and advised and operator.can_type(advised[0]) and stays_up:
-        _try(world, lambda: operator.type(advised[0], node))
+    for remedy in adviser.remedies if is_checked and stays_up else ():
+        if remedy.node in up_before and not world.nodes[remedy.node].is_up:
+            del adviser.hosts[remedy.node]
+        if operator.can_type(remedy):
+            _try(world, partial(operator.type, remedy, adviser))
 
 
 def may_be_amiss(world):
@@ -107,7 +129,8 @@ def may_be_amiss(world):
     if not recovery.is_whole(world) or invariants.find_leftovers(world):
         return True
     cibs = [partition.cib for partition in invariants.find_partitions(world)]
-    return has_failures(world) or any(unfinished.find(cib.load(each.text_on_disk)) for each in cibs)
+    is_marked = has_failures(world) or _has_element(world, UNMANAGED)
+    return is_marked or any(unfinished.find(cib.load(each.text_on_disk)) for each in cibs)
 
 
 def has_failures(world):
@@ -142,7 +165,7 @@ def _try(world, follow):
             message = str(violation).removeprefix(f"{INVARIANT}: ")
             return counts, f"{message}\n{world.story(min(len(world.events) - begun, 30))}"
         except HiddenFaultError as fault:
-            counts[f"stopped by {fault}"] += 1
+            counts[f"excused by {fault}"] += 1
         except NotPlayed as lack:
             counts[f"not played: {str(lack)[:80]}"] += 1
         return counts, ""
@@ -177,103 +200,89 @@ def _comes_last(point):
 
 def type_first(world, node, name):
     """Type the first remedy of the points of status with this name, in the world itself."""
-    points = json.loads(world.kvmha(node, "status --json").out)["points"]
-    advised = [remedy for point in points if point["name"] == name for remedy in parse_remedies(point)]
-    type_remedy(world, advised[0], node)
+    adviser = Adviser(world, node)
+    advised = [remedy for point in adviser.points if point["name"] == name for remedy in parse_remedies(point)]
+    _type_strictly(world, advised[0], node)
     world.settle()
 
 
-def type_remedy(world, remedy, printed_on):
+class _FailureError(Violation):
+    """A remedy has not done its work."""
+
+
+def type_remedy(world, remedy, adviser):
+    """Type a remedy, and return what it did. Raises Violation if it fails, or HiddenFaultError if that is excused."""
+
+    def works():
+        with contextlib.suppress(_FailureError):
+            return bool(_type_strictly(world, remedy, adviser.node))
+        return False
+
+    if not hidden_faults.may_have_any(world, adviser):
+        return _type_strictly(world, remedy, adviser.node)
+    with keep_fork(partial(hidden_faults.find_excuse, world, adviser, remedy, works)) as find_excuse:
+        begun = world.clock
+        try:
+            return _type_strictly(world, remedy, adviser.node)
+        except _FailureError:
+            if fault := find_excuse(world.clock - begun):
+                raise HiddenFaultError(fault) from None
+            raise
+
+
+def _type_strictly(world, remedy, printed_on):
     """Type a remedy at a terminal, and return what it did. Raises Violation if it is refused, or fails to mend."""
     node = remedy.node or printed_on
     line = f"{node}# {remedy.command}"
     if not world.nodes[node].is_up:
-        raise Violation(INVARIANT, f"{line}: {node} is off")
+        raise _FailureError(INVARIANT, f"{line}: {node} is off")
     world.note(line)
-    is_split = any(each.is_up and each.is_cut_off for each in world.nodes.values())
-    is_rebooting = bool(world.nodes[node].part(Systemd).ending)
-    members = (world.nodes[name] for name in world.nodes[node].part(Corosync).members)
-    has_lost_member = any(not world.can_reach(world.nodes[node], each, "corosync") for each in members)
-    process = world.start(node, *remedy.words)
+    program, *words = remedy.words
+    process = world.start(node, pcs.PATH if program == "pcs" else program, *words)
     process.has_terminal = True
     done = world.finish(process)
     world.note_end(done)
     counts["typed"] += 1
-    if done.rc == 1 and remedy.words[:2] == ("kvmha", "drain"):
-        if any(each.part(Firewall).rejects_migrations for each in world.nodes.values()):
-            raise HiddenFaultError("a firewall")
-        staying = (each for each in invariants.find_qemus(world) if each.node.name in remedy.words)
-        if any(map(invariants.migrates_too_slowly, staying)):
-            raise HiddenFaultError("a link that is too slow for a migration")
-    if done.rc < 0 and is_split and not world.nodes[node].is_up:
-        # Bystanders judges whether this host may be fenced.
-        raise HiddenFaultError("the fencing after a split")
-    if is_rebooting and (done.rc == 1 or (done.rc and not _is_in_cluster(world.nodes[node]))):
-        raise HiddenFaultError("the reboot of its own host")
-    if done.rc == 1 and has_lost_member and any(words in done.err for words in NOTICED_LATE):
-        raise HiddenFaultError("a death or a split that corosync had not noticed yet")
-    without_uplink = (name for name, each in world.nodes.items() if each.is_up and not each.has_uplink)
-    is_alone = world.nodes[node].is_cut_off or not world.nodes[node].has_uplink
-    unreached = world.nodes if is_alone else [*without_uplink, *_list_behind_cut_line(world, node)]
-    if done.rc and any(f"connect to host {name} " in done.err for name in unreached):
-        raise HiddenFaultError("a host that ssh does not reach")
-    is_any_broken = any(each.is_broken for each in world.nodes.values())
-    if done.rc == 1 and remedy.words == ("kvmha", "cluster", "start") and is_any_broken:
-        raise HiddenFaultError("a host that nothing can switch on")
-    if done.rc and "has just died" in done.err and not all(_is_in_cluster(each) for each in world.nodes.values()):
-        raise HiddenFaultError("a lock that NFS keeps for a dead node")
-    if done.rc and "/srv/shared/" in done.err and any(each.unmounted for each in world.nodes.values()):
-        # Status asks no storage, as that may hang.
-        raise HiddenFaultError("a share that is not mounted")
-    if done.rc == 1 and "--without" in remedy.words and world.nodes[node].unmounted:
-        raise HiddenFaultError("a share that is not mounted")
-    if done.rc == 1 and "--without" in remedy.words and _has_element(world, HELD_BY_ADOPTION):
-        # Quorum is back, and the guest rightly waits for the rest of its adoption.
-        return done
-    if done.rc == 1 and "--without" in remedy.words and _lacks_only_moved_disks(world, node, done):
-        # Quorum is back, and a guest rightly waits for the dead node that has its only current disk.
-        return done
-    if done.rc == 1 and "--without" in remedy.words and (further := remedies_of(done.out)):
-        if not further[0].condition:
-            # It has done its part, and names what is left.
-            return type_remedy(world, further[0], node)
-        if "--accept-loss" in further[0].words and not _has_current_replicas(world.nodes[node]):
-            raise HiddenFaultError("a loss that only a person may accept")
+    if done.rc == 1 and "--without" in remedy.words:
+        further = remedies_of(done.out)[:1]
+        if _has_started_all_it_can(world.nodes[node], further):
+            return done
+        if further and not further[0].condition:
+            return _type_strictly(world, further[0], node)
     if done.rc == REFUSED or (done.rc and not _only_shows(remedy)):
-        raise Violation(INVARIANT, f"{line}: exit {done.rc}: {done.err.strip() or done.out[-400:]}")
+        raise _FailureError(INVARIANT, f"{line}: exit {done.rc}: {done.err.strip() or done.out[-400:]}")
     return done
 
 
-def _lacks_only_moved_disks(world, node, done):
-    """Tell whether each guest that has not started has a disk that this node has handed over to one that is off."""
-    off = [name for name, each in world.nodes.items() if not each.is_up]
-    files = (path.rpartition("/")[2] for path, _entry in world.nodes[node].files.walk("/var/lib/libvirt/images"))
-    moved = [file for file in files if any(f".moved-to-{name}-" in file for name in off)]
-    failures = [line for line in done.out.splitlines() if NOT_STARTED in line]
-    return bool(failures) and all(any(file in line for file in moved) for line in failures)
+def _has_started_all_it_can(node, further):
+    """Tell whether a start without other nodes has done its work, although its exit code tells of stopped guests.
+
+    No start helps a guest that is in maintenance, or whose data no living host has. Old data need a person's consent.
+    """
+    if further and "--accept-loss" in further[0].words:
+        return any(replica.disk != UP_TO_DATE for replica in node.part(Drbd).replicas.values())
+    if not (node.is_up and node.part(Corosync).is_quorate and node.part(Pacemaker).is_running):
+        return False
+    partition = node.part(Pacemaker).partition
+    paths = {guest.name: guest.paths for guest in invariants.defined_guests(partition)}
+    cluster = crm_mon.parse(real_pacemaker.ask(crm_mon.ARGV, partition.cib.text_to_read)[1])
+    guests = [each for each in cluster.resources if each.agent.endswith(":VirtualDomain")]
+    down = [each for each in guests if not each.nodes and not partition.cib.root.xpath(DISABLED, name=each.name)]
+    hosts = [member.node for member in partition.members]
+    return bool(down) and not any(
+        guest.is_managed and all(_has_data(host, path) for path in paths.get(guest.name, ()))
+        for guest in down
+        for host in hosts
+    )
 
 
-def _list_behind_cut_line(world, node):
-    site = world.nodes[node].site
-    return [name for name, each in world.nodes.items() if world.is_line_cut and each.site != site]
-
-
-def _is_in_cluster(node):
-    return node.is_up and node.part(Pacemaker).is_running and node.part(Pacemaker).has_joined
-
-
-def _has_current_replicas(node):
-    return {replica.disk for replica in node.part(Drbd).replicas.values()} == {UP_TO_DATE}
+def _has_data(node, path):
+    entry = node.files.find(path)
+    return entry.content.disk == UP_TO_DATE if isinstance(entry, DrbdDevice) else entry is not None
 
 
 def _has_element(world, path):
     return any(partition.cib.root.xpath(path) for partition in invariants.find_partitions(world))
-
-
-def _has_shell_guest(world):
-    """Tell that also of a node without quorum."""
-    daemons = (node.part(Pacemaker) for node in world.nodes.values() if node.is_up)
-    return any(each.is_running and each.has_joined and each.partition.cib.root.xpath(SHELL_GUEST) for each in daemons)
 
 
 def _only_shows(remedy):
@@ -299,7 +308,8 @@ class Operator:
         pauses = list(PAUSES_S) if self.is_whole else []
         while len(self.typed) < MOST_COMMANDS:
             self._wait_for_rest()
-            points = self._read_points(node)
+            adviser = self._ask_status(node)
+            points = list(adviser.points)
             # A remedy of several steps is finished first.
             points.sort(key=lambda point: (_comes_last(point), point["name"] != self.mending))
             waits = pauses and not all(map(_comes_last, _list_amiss(points)))
@@ -310,7 +320,7 @@ class Operator:
             if self.may_have_flaws:
                 amiss = [point for point in amiss if any(map(self._promises_change, parse_remedies(point)))]
             if new:
-                self._type_until_change(new, node)
+                self._type_until_change(new, adviser)
             elif not amiss or not self.is_whole:
                 return
             elif pauses:
@@ -330,10 +340,10 @@ class Operator:
     def _promises_change(self, remedy):
         return remedy in self.typed and not remedy.condition and not _only_shows(remedy)
 
-    def _type_until_change(self, advised, node):
+    def _type_until_change(self, advised, adviser):
         for name, remedy in dict.fromkeys(advised):
             self.mending = name
-            self.type(remedy, node)
+            self.type(remedy, adviser)
             if not _only_shows(remedy):
                 return
 
@@ -341,26 +351,21 @@ class Operator:
         if self.is_whole:
             self.world.settle()
         else:
-            if _has_shell_guest(self.world):
-                # The shell agent's start does not wait for the locks of a dead node.
-                self.world.sleep(NFS_LEASE_S)
             self.world.wait_until(self.world.is_at_rest, REST_S)
 
-    def _read_points(self, node):
-        """Return the points of status; none on a node that a lasting fault has taken out of the cluster."""
-        done = self.world.nodes[node].is_up and self.world.run(node, "kvmha", "status", "--json")
-        if done and done.out:
-            return _parse_points(done.out)
-        if self.is_whole:
-            raise Violation(INVARIANT, f"{node} has no status: {done.err if done else 'it is off'}")
-        return []
+    def _ask_status(self, node):
+        """Return status; it has no points on a node that a lasting fault has taken out of the cluster."""
+        adviser = Adviser(self.world, node)
+        if self.is_whole and not adviser.points:
+            raise Violation(INVARIANT, f"{node} has no status: {adviser.done.err if adviser.done else 'it is off'}")
+        return adviser
 
     def can_type(self, remedy):
         """Tell whether a remedy is complete, and whether the operator knows that its condition holds."""
         if remedy.command.startswith(UNPLAYED_VIEWS) or remedy.blanks or (remedy.place and not remedy.node):
             return False
-        if remedy.words[0] == "pcs":
-            # It is not played.
+        if remedy.words[0] == "pcs" and not pcs.is_played(remedy.words[1:]):
+            counts[f"not played: {' '.join(remedy.words[:3])}"] += 1
             return False
         if not remedy.condition:
             return True
@@ -368,7 +373,7 @@ class Operator:
             return not any(node.has_power for name, node in self.world.nodes.items() if name in remedy.words)
         return self.is_whole and not self.may_have_flaws and DECISIONS.isdisjoint(remedy.words)
 
-    def type(self, remedy, printed_on):
+    def type(self, remedy, adviser):
         self.typed.add(remedy)
         if remedy.words[:2] == ("kvmha", "drain"):
             # This is a new standby, whose end is no repetition.
@@ -379,9 +384,11 @@ class Operator:
         if "--power-cycle" in remedy.words or "self-fencing" in remedy.words:
             # The operator confirms by its name that this host loses its power.
             invariants.excuse(self.world, self.world.nodes[remedy.words[remedy.words.index("--node") + 1]])
-        done = type_remedy(self.world, remedy, printed_on)
+        if remedy.words[:3] == ("pcs", "stonith", "fence"):
+            invariants.excuse(self.world, self.world.nodes[remedy.words[3]])
+        done = type_remedy(self.world, remedy, adviser)
         if remedy.words[1:] == ("update", "status") and self.is_whole:
             # Only the update knows how it goes on.
             for further in remedies_of(done.out)[:1]:
                 if further not in self.typed and self.can_type(further):
-                    self.type(further, remedy.node or printed_on)
+                    self.type(further, adviser)

@@ -10,7 +10,7 @@ from kvmha.errors import UserError
 from kvmha.nodes import lock
 from kvmha.policy.cluster.stopped_resources import AFTER_DELAY
 from kvmha.problem import REDUCED, Problem
-from kvmha.remedy import advise
+from kvmha.remedy import advise, remedies_of
 from kvmha.tools.pacemaker.cib.editor import find_element, set_value
 from tests.sim import clusters, faults, invariants, pace, pair, remedies, stories
 from tests.sim.guests import END, REWIND, STOP
@@ -51,6 +51,41 @@ def test_a_remedy_that_needs_the_lost_node_fails_its_story(monkeypatch):
     with pytest.raises(Violation, match=r"^Remedies: n3# kvmha guest list: n3 is off"):
         stories.end(world)
     world.close()
+
+
+def test_a_fault_that_status_does_not_show_excuses_only_what_fails_for_it(monkeypatch):
+    world = clusters.three_nodes()
+    faults.inject(world, faults.MIGRATION_PORTS, world.nodes["n1"])
+    with monkeypatch.context() as patch:
+        let_status_advise(patch, advise("kvmha migrate web1 n3"))
+        remedies.check_status(world, is_whole=False)
+        assert remedies.counts["excused by a firewall"] == 1
+        let_status_advise(patch, advise("kvmha migrate web1 n9"))
+        with pytest.raises(Violation, match="kvmha migrate web1 n9: exit 2"):
+            remedies.check_status(world, is_whole=False)
+
+
+def test_a_fault_that_status_shows_excuses_nothing(monkeypatch):
+    world = clusters.three_nodes()
+    for node in world.nodes.values():
+        faults.inject(world, faults.LATE_SHARE, node)
+    with monkeypatch.context() as patch:
+        let_status_advise(patch, advise("kvmha disk add web1 8M pool=one"))
+        with pytest.raises(Violation, match="kvmha disk add web1 8M pool=one: exit 2"):
+            remedies.check_status(world, is_whole=False)
+
+
+@pytest.mark.parametrize("node", ["n3", "n2"], ids=["its host", "another host"])
+def test_a_death_after_the_advice_excuses_only_what_is_withdrawn_or_works_later(node, monkeypatch):
+    world = clusters.three_nodes()
+    world.kvmha("n1", "drain n3", rc=0)
+    status = remedies.Adviser(world, "n1")
+    remedy = status.remedies[0].replace(node="n3") if node == "n3" else remedies_of(advise("kvmha undrain n9"))[0]
+    faults.inject(world, faults.POWER, world.nodes[node])
+    with monkeypatch.context() as patch:
+        let_status_advise(patch, advise("kvmha undrain n9"))
+        with pytest.raises(remedies.HiddenFaultError if node == "n3" else Violation):
+            remedies.type_remedy(world, remedy, status)
 
 
 def test_a_refusal_whose_remedy_is_refused_fails_its_story(monkeypatch):

@@ -112,6 +112,9 @@ class Lock:
         if self._is_on_server and not process.node.has_power:
             self._lease_end = process.world.clock + NFS_LEASE_S
 
+    def end_lease(self):
+        self._lease_end = 0.0
+
     @property
     def is_held(self):
         """A server keeps the lock of a dead node until the lease is over, or the node has booted."""

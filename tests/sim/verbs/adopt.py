@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from tests.sim import clusters, invariants
 from tests.sim.driver import Case
+from tests.sim.inherited import inherited
 from tests.sim.tools import images, shell_agent
 from tests.sim.tools.cib import format_element
 from tests.sim.violation import Violation
@@ -84,4 +85,6 @@ BACK = Case(
     again=lambda world, _done: world.kvmha("n3", "adopt old1 --back"),
 )  # fmt: skip
 
-CASES = [FORTH, BACK]
+INHERITED = Case("adopt old1", has_agent("kvmha"), inherited, name="built with pcs", then=check_runs, points=10)
+
+CASES = [FORTH, BACK, INHERITED]
