@@ -161,7 +161,7 @@ shown:
   kvmha/cli/maintenance/update_run.py: 1
   kvmha/cluster/downtime/drill_store.py: 2
   kvmha/cluster/downtime/outage_history.py: 2
-  kvmha/resources/virtual_domain/starting/first_answer.py: 1
+  kvmha/resources/virtual_domain/starting/boot_mark.py: 1
   kvmha/cluster/state/check_facts.py: 2
   kvmha/cluster/state/cluster.py: 1
   kvmha/cluster/state/cluster_source.py: 1
