@@ -182,8 +182,9 @@ class NodeHost(Host):
         streams = (input_of(self.world, ""), PipeEnd(self.world), PipeEnd(self.world))
         child = Process(self.node, parent.argv, env=parent.env, parent=parent, streams=streams)
         child.action = getattr(parent, "action", None)
-        if lock is not None:
-            child.keep(parent.fds[lock])
+        # As the real child, it has /dev/null for all else that is open.
+        for fd in parent.fds.keys() - child.fds.keys():
+            child.keep(parent.fds[fd] if fd == lock else PipeEnd(self.world), fd)
         child.execute(play)
         if not self.world.wait_until(lambda: not child.is_alive, timeout):
             raise TimeoutError(errno.ETIMEDOUT, f"its disk has not answered for {timeout:.0f} s", what)
