@@ -182,6 +182,7 @@ class NodeHost(Host):
         streams = (input_of(self.world, ""), PipeEnd(self.world), PipeEnd(self.world))
         child = Process(self.node, parent.argv, env=parent.env, parent=parent, streams=streams)
         child.action = getattr(parent, "action", None)
+        child._last_fd = parent._last_fd
         # As the real child, it has /dev/null for all else that is open.
         for fd in parent.fds.keys() - child.fds.keys():
             child.keep(parent.fds[fd] if fd == lock else PipeEnd(self.world), fd)

@@ -203,7 +203,7 @@ def _publish(host: Host, status: ClusterStatus, incident: Incident) -> Incident:
             facts={"report": path, "incident": incident.id},
             report=page.render_text(incident),
             page=page.render_html(incident),
-            is_detail=True,
+            is_detail=not any(each.is_late for each in incident.recoveries),
         ),
         seconds=ALERT_TIMEOUT_S,
     )
