@@ -14,7 +14,7 @@ from kvmha.nodes.parallel import run_parallel
 from kvmha.record import Record
 from kvmha.store.attributes import ALERT_TEST
 from kvmha.tools import alert_conf
-from kvmha.tools.pacemaker import node_attributes
+from kvmha.tools.pacemaker import permanent_attributes
 
 ARRIVED = "arrived"
 
@@ -70,5 +70,5 @@ def _send_here(host: Host, request: Named) -> NodeTrial:
     if not told and not failed:
         failed.append(NO_RECIPIENT)
     if LiveCluster(host).find_status() is not None:
-        node_attributes.write_permanent(host, ALERT_TEST, node, "failed" if failed else ARRIVED, timeout=TIMEOUT_S)
+        permanent_attributes.write(host, ALERT_TEST, node, "failed" if failed else ARRIVED, timeout=TIMEOUT_S)
     return NodeTrial(node=node, told=told, failed=tuple(failed))

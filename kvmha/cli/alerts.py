@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from kvmha.alert import held_back
 from kvmha.cli import output
 from kvmha.cli.arguments import add_change_options
 from kvmha.host import Host
 from kvmha.record import plain
-from kvmha.tools import alert_conf
 
 if TYPE_CHECKING:
     import argparse
@@ -39,6 +37,10 @@ def add(subparsers: Any) -> None:
 
 def run(args: argparse.Namespace, host: Host) -> int:
     """Print the alerts that are held back, or send them, or a test."""
+    # Not at the top: the help needs none of it.
+    from kvmha.alert import held_back
+    from kvmha.tools import alert_conf
+
     if args.test:
         return _run_test(args, host)
     counts = held_back.count_all(host)

@@ -23,7 +23,7 @@ from kvmha.remedy import about, advise
 from kvmha.store.attributes import FENCE_TRIALS, LAST_FENCING, LEVEL_TESTS
 from kvmha.tools.fencing import agent_errors, fence_agent
 from kvmha.tools.fencing.fence_agent import Metadata
-from kvmha.tools.pacemaker import node_attributes
+from kvmha.tools.pacemaker import permanent_attributes
 from kvmha.tools.pacemaker.cib import parse_timeout_ms
 from kvmha.tools.pacemaker.crm_mon import ClusterStatus
 
@@ -127,13 +127,13 @@ def record_trials(host: Host, node: str, facts: Facts, new_trials: Iterable[Fenc
     mine = [path for path in fence_paths(facts) if path.node == node]
     before = [trial for trial in recorded_trials(facts) if trial.node == node]
     text = fencing_proof.format_trials(fencing_proof.merge_trials(before, new_trials, mine))
-    node_attributes.write_permanent(host, FENCE_TRIALS, node, text, timeout=CLUSTER_LIMIT)
+    permanent_attributes.write(host, FENCE_TRIALS, node, text, timeout=CLUSTER_LIMIT)
 
 
 def record_level_test(host: Host, facts: Facts, test: LevelTest) -> None:
     """Write the beginning or the result of a test into its target's attribute. Raises CommandError."""
     text = level_tests.format_tests(level_tests.add_test(recorded_level_tests(facts, test.target), test))
-    node_attributes.write_permanent(host, LEVEL_TESTS, test.target, text, timeout=CLUSTER_LIMIT)
+    permanent_attributes.write(host, LEVEL_TESTS, test.target, text, timeout=CLUSTER_LIMIT)
 
 
 def record_fencings(host: Host, facts: Facts, status: ClusterStatus) -> None:
@@ -146,7 +146,7 @@ def record_fencings(host: Host, facts: Facts, status: ClusterStatus) -> None:
         kept = LAST_FENCING.find(attributes.get(node, {}))
         if node in attributes and kept.partition(" ")[0] != str(int(at)):
             text = fencing_proof.format_fencing(node, at, fence_paths(facts))
-            node_attributes.write_permanent(host, LAST_FENCING, node, text, timeout=CLUSTER_LIMIT)
+            permanent_attributes.write(host, LAST_FENCING, node, text, timeout=CLUSTER_LIMIT)
 
 
 def switch_power(host: Host, facts: Facts, target: str, node: str, action: str) -> str:

@@ -22,11 +22,6 @@ def write(host: Host, row: NodeAttribute, text: str, *, timeout: float = TIMEOUT
         crm_attribute.Attribute.named(row.place).write(host, text, timeout=timeout)
 
 
-def write_permanent(host: Host, row: NodeAttribute, node: str, text: str, *, timeout: float) -> None:
-    """Set a permanent attribute of any node. Raises CommandError."""
-    host.run(crm_attribute.PROGRAM, "--node", node, "--name", row.place, "--update", text, timeout=timeout)
-
-
 def of_all_nodes(host: Host, row: NodeAttribute, *, timeout: float = TIMEOUT_S) -> dict[str, str]:
     """Return the texts of a private attribute, sorted by node; none without a cluster. Raises CommandError."""
     return dict(sorted((attrd_updater.query_all(host, row.place, timeout=timeout) or {}).items()))
