@@ -94,4 +94,4 @@ floating_ips:
     follows: web1
 
 # Who gets alerts. Without this field, status is reduced; "notify: none" says that you want none.
-# notify: {mail: [operators@example.org], smtp: {host: mail.example.org}}
+# notify: {mail: [operators@example.org], smtp: {host: mail.example.org}, report: "07:00"}

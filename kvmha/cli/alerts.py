@@ -29,7 +29,7 @@ def add(subparsers: Any) -> None:
     acts.add_argument(
         "--tell",
         action="store_true",
-        help="send them in one message, and forget them (kvmha-alerts.timer does so every hour)",
+        help="send them in one message, and the daily report if it is due (kvmha-alerts.timer does so every hour)",
     )
     add_change_options(parser)
     parser.set_defaults(handler=run)
@@ -39,6 +39,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     """Print the alerts that are held back, or send them, or a test."""
     # Not at the top: the help needs none of it.
     from kvmha.alert import held_back
+    from kvmha.cluster.state.alert_mistakes import find_mistakes
     from kvmha.tools import alert_conf
 
     if args.test:
@@ -46,7 +47,13 @@ def run(args: argparse.Namespace, host: Host) -> int:
     counts = held_back.count_all(host)
     delivered, failed = held_back.send_summary(host) if args.tell and not args.dry_run else ((), ())
     planned = held_back.list_channels(host) if args.tell and args.dry_run else ()
-    mistakes = alert_conf.find_mistakes(host)
+    if args.tell and alert_conf.read_channels(host).described.report:
+        from kvmha.features.report.morning import send_if_due
+
+        daily = send_if_due(host, is_dry_run=args.dry_run)
+        failed += daily.failed
+        delivered, planned = ((), planned + daily.told) if args.dry_run else (delivered + daily.told, ())
+    mistakes = find_mistakes(host)
     if not args.json:
         print(held_back.make_summary(counts).sentence.rstrip("\n") if counts else "no alerts are held back")
         for label, texts in (("sent", delivered), ("would send", planned), ("not sent", failed)):

@@ -56,6 +56,8 @@ class Recipients(Record):
     mail: tuple[str, ...] = ()
     smtp: Relay | None = None
     webhooks: tuple[Webhook, ...] = ()
+    report: str | None = None
+    """When the daily report is sent, as HH:00."""
 
     @property
     def is_empty(self) -> bool:
@@ -143,7 +145,7 @@ def is_url(text: str) -> bool:
 
 def read_channels(host: Host) -> Channels:
     """Return the channels that this machine's configuration has. One that both files name counts once."""
-    channels = _read_conf(host)
+    channels = read_conf(host)
     try:
         described = NOTIFY.read(host, Recipients) or Recipients()
     except UserError as error:
@@ -155,7 +157,8 @@ def read_channels(host: Host) -> Channels:
     )
 
 
-def _read_conf(host: Host) -> Channels:
+def read_conf(host: Host) -> Channels:
+    """Return the channels of alert.conf alone."""
     try:
         return parse_channels(host.read_user_text(ALERT_CONF.path))
     except FileNotFoundError:
@@ -163,13 +166,3 @@ def _read_conf(host: Host) -> Channels:
     except OSError as error:
         # Pacemaker's alert agent is hacluster, and the file often root's alone.
         return Channels(mistakes=(f"{ALERT_CONF.path}: cannot read: {error.strerror}",))
-
-
-def find_mistakes(host: Host) -> tuple[str, ...]:
-    """Return what is wrong with this machine's configuration; nothing where it is only not for this user to read."""
-    try:
-        return parse_channels(host.read_user_text(ALERT_CONF.path)).mistakes
-    except (FileNotFoundError, PermissionError):
-        return ()
-    except OSError:
-        return _read_conf(host).mistakes

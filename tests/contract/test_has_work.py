@@ -23,7 +23,8 @@ from kvmha.policy.disks.pool_state import PoolSample
 from kvmha.policy.guests.guest import NO_ROOM_MARK, SHUTDOWN_MARK
 from kvmha.problem import Problem
 from kvmha.store import attributes, blocks
-from kvmha.store.files import PACEMAKER_SENT_ALERTS, POOL_SAMPLES, POWER_ON_NOTES, STANDBY_NOTES, THIN_METADATA
+from kvmha.store.files import NOTIFY, PACEMAKER_SENT_ALERTS, POOL_SAMPLES, POWER_ON_NOTES, STANDBY_NOTES, THIN_METADATA
+from kvmha.tools.alert_conf import Recipients
 from kvmha.tools.pacemaker import cib, first_cib, node_clocks
 from kvmha.tools.pacemaker.cib import kept_stopped, own_properties, shutdown_hold, undo_snapshots, ups_drain
 from kvmha.tools.systemd import timer_rest
@@ -105,6 +106,14 @@ def test_each_step_of_the_watch_names_its_triggers_and_each_trigger_has_a_step()
     steps = run.list_steps(Mock(), Mock(), Mock(), print, Mock())
     assert {step.func for step in steps} == {step for step, own in triggers.OF_STEPS.items() if own}
     assert set().union(*triggers.OF_STEPS.values()) == set(triggers.ALL)
+
+
+def test_the_daily_report_is_due_from_its_hour_until_it_was_sent(node):
+    node.put(NOTIFY.path, NOTIFY.render(Recipients(mail=("root",), report="07:00")))
+    for hour, sent, started in ((6, "2027-01-08", []), (7, "2027-01-08", ["alerts"]), (8, "2027-01-09", [])):
+        node.host.wall_clock.return_value = time.mktime((2027, 1, 9, hour, 0, 0, 0, 0, -1))
+        node.answer(attrd_updater=f'[ "$3" = {attributes.REPORT_SENT.place} ] && echo value={sent}')
+        assert node.list_started(["alerts"]) == started
 
 
 def test_no_unit_asks_a_shell_script(checkout):

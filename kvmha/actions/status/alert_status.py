@@ -7,13 +7,13 @@ from collections.abc import Iterator
 from kvmha.alert.recipients import has_own_recipients
 from kvmha.alert.trial import ARRIVED
 from kvmha.cluster.description.fields import ClusterDescription
+from kvmha.cluster.state.alert_mistakes import find_mistakes
 from kvmha.host import Host
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.values.formats import format_list
 from kvmha.problem import REDUCED, Problem
 from kvmha.remedy import advise
 from kvmha.store.attributes import ALERT_TEST
-from kvmha.tools import alert_conf
 
 
 def gather_points(host: Host, snapshot: ClusterSnapshot, described: ClusterDescription | None) -> Iterator[Problem]:
@@ -21,7 +21,7 @@ def gather_points(host: Host, snapshot: ClusterSnapshot, described: ClusterDescr
 
     A cluster without a description has no place to say that it wants no alerts, and is not asked for a test.
     """
-    for mistake in alert_conf.find_mistakes(host)[:1]:
+    for mistake in find_mistakes(host)[:1]:
         remedy = "correct that line; " + advise("kvmha alerts", "lists all ignored lines")
         yield Problem(code="alerts here", level=REDUCED, said=mistake, remedy=remedy)
     if described is None or (described.notify is not None and described.notify.is_empty):

@@ -36,6 +36,7 @@ REPOSITORY = _compile(r"(?:sftp|rest|s3|b2|azure|gs|swift|rclone|local):.+")
 """The backends of restic; an address without one is a path of the node."""
 DISK_TARGET = _compile(r"[a-z]{2,16}")
 """The names that libvirt gives to a guest's disks, such as vda."""
+FULL_HOUR = _compile(r"(?:[01]?[0-9]|2[0-3]):00")
 SHORTEST_WINDOW_MIN = 60
 
 
@@ -236,6 +237,11 @@ def duration_or_never(least: str, most: str) -> Callable[[str], str]:
     """Return a parser that accepts a time with its unit in this range, or never."""
     parse_time = duration(least, most)
     return lambda text: text if text == backup_plan.NEVER else parse_time(text)
+
+
+def full_hour(text: str) -> str:
+    """Return a time of the day such as 07:00."""
+    return _match(FULL_HOUR, text).zfill(5)
 
 
 def window(text: str) -> str:

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from kvmha.cluster.facts.records import KEPT
+from kvmha.cluster.state.alert_mistakes import find_mistakes
 from kvmha.cluster.state.backup_programs import find_missing_programs
 from kvmha.cluster.state.missing_files import JUDGE_LIMIT, LIBVIRT_FOLDER, URI, add_missing_files
 from kvmha.cluster.state.secret_files import read_secret_files
@@ -21,7 +22,6 @@ from kvmha.policy.hosts.node_facts import REFUSED, GuestDefinition, NodeFacts
 from kvmha.policy.hosts.processors import NodeProcessor
 from kvmha.remedy import about
 from kvmha.storage import definition_copies
-from kvmha.tools import alert_conf
 from kvmha.tools.corosync import corosync_cmapctl, corosync_conf, corosync_quorumtool
 from kvmha.tools.domain import accelerator, parse_identity
 from kvmha.tools.domain import needs as domain_needs
@@ -113,7 +113,7 @@ def gather_node(
         memory_mib=try_query(why_unknown, "memory_mib", lambda: capacity.total_kib() // 1024),
         secret_files=secrets,
         backups_lack=find_missing_programs(host) if secrets else (),
-        alert_mistakes=alert_conf.find_mistakes(host),
+        alert_mistakes=find_mistakes(host),
         why_unknown=why_unknown,
     )
 

@@ -71,7 +71,7 @@ def _list_other_fields(description: ClusterDescription) -> dict[str, str]:
         sections["power"] = description.power.replace(login={})
     if (notify := description.notify) is not None:
         # All else of it is secret, or shows in the hosts' files.
-        others = {"mail": notify.mail, "webhooks": len(notify.webhooks) or None}
+        others = {"mail": notify.mail, "webhooks": len(notify.webhooks) or None, "report": notify.report}
         sections["notify"] = "none" if notify.is_empty else others
     if description.quorum.device is not None:
         sections["quorum.device.room"] = description.quorum.device.room

@@ -12,7 +12,7 @@ import time
 
 from kvmha import LACKS_DATA_MARK
 from kvmha.features.reconcile.observer import STATUS_FILES, Observer
-from kvmha.host import Host
+from kvmha.host import Host, dates
 from kvmha.policy.disks.thin_room import KEEP_LIMIT_PERCENT
 from kvmha.tools.systemd import timer_rest
 
@@ -80,6 +80,14 @@ def _are_alerts_held_back(node: Observer) -> bool:
     text = node.read("/run/kvmha/alerts.json") + node.read("/var/lib/pacemaker/kvmha-alerts.json")
     counts = (pair.rpartition(", ")[2] for pair in text.split("]"))
     return any(count.isdigit() and int(count) for count in counts)
+
+
+def _is_report_due(node: Observer) -> bool:
+    due = node.read("/etc/kvmha/notify.json").partition('"report": "')[2][:5]
+    today, now = dates.format_local(node.now, dates.MINUTE).split()
+    if not due or now < due or not _runs_cluster(node):
+        return False
+    return today not in node.query("attrd_updater", "--query", "--name", "kvmha-report-sent")
 
 
 def _is_backup_due(node: Observer) -> bool:
@@ -161,7 +169,7 @@ def _is_watch_due(node: Observer) -> bool:
 
 
 CONDITIONS = {
-    "alerts": _are_alerts_held_back,
+    "alerts": lambda node: _are_alerts_held_back(node) or _is_report_due(node),
     "backup": _is_backup_due,
     "drbd-verify": lambda node: bool(node.find("/proc/drbd")) and _is_invited(node) and _runs_cluster(node),
     "pools": _are_pools_due,

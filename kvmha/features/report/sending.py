@@ -21,7 +21,7 @@ class Delivery(Record):
 def require_recipients(host: Host) -> None:
     """Raise UserError if this node sends neither mails nor to webhooks."""
     if alert_conf.read_channels(host).is_empty:
-        raise UserError("--send: no recipient (add a mail address or a webhook to /etc/kvmha/alert.conf)")
+        raise UserError("--send: no recipient (add a mail address or a webhook to notify in cluster.yaml)")
 
 
 def send_report(host: Host, report: PeriodReport, *, is_dry_run: bool) -> Delivery:

@@ -15,10 +15,10 @@ NO_CLUSTER = 102
 NO_SUCH = (78, 105)
 
 
-def write(host: Host, name: str, value: str, *, timeout: float, ok: tuple[int, ...] = (0,)) -> None:
-    """Set a private attribute of this node; an empty value removes it. Raises CommandError."""
+def write(host: Host, name: str, value: str, *, timeout: float, ok: tuple[int, ...] = (0,), node: str = "") -> None:
+    """Set a private attribute of a member, by default this node; an empty value removes it. Raises CommandError."""
     change = ("--update", value) if value else ("--delete",)
-    host.run(PROGRAM, "--private", "--name", name, *change, timeout=timeout, ok=ok)
+    host.run(PROGRAM, "--private", "--name", name, *change, *(("--node", node) if node else ()), timeout=timeout, ok=ok)
 
 
 def query(host: Host, name: str, node: str, *, timeout: float) -> str:

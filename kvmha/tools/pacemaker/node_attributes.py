@@ -14,10 +14,10 @@ if TYPE_CHECKING:
 TIMEOUT_S = 5.0
 
 
-def write(host: Host, row: NodeAttribute, text: str, *, timeout: float = TIMEOUT_S) -> None:
-    """Set a private or transient attribute of this node; an empty text removes it. Raises CommandError."""
+def write(host: Host, row: NodeAttribute, text: str, *, timeout: float = TIMEOUT_S, node: str = "") -> None:
+    """Set an attribute of this node, or a private one of ``node``; an empty text removes it. Raises CommandError."""
     if isinstance(row, Private):
-        attrd_updater.write(host, row.place, text, timeout=timeout)
+        attrd_updater.write(host, row.place, text, timeout=timeout, node=node)
     else:
         crm_attribute.Attribute.named(row.place).write(host, text, timeout=timeout)
 

@@ -91,12 +91,21 @@ NOTIFY = (
         help="Web servers that get each alert as JSON.",
         expects="a list of webhooks",
     ),
+    Field(
+        name="report",
+        parse=parsers.full_hour,
+        help="When they all get the report of the last day, in local time. The first online node sends it, or the "
+        "next one if it cannot. After a split or a stop of the whole cluster it may come twice.",
+        expects="a full hour, such as 07:00",
+    ),
 )
 
 
 def find_errors(values: dict[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield place and message of every contradiction."""
     notify = values.get("notify") or {}
+    if notify.get("report") and notify.get("mail") == notify.get("webhooks") == ():
+        yield "notify.report", "nobody would get it (expected notify.mail or notify.webhooks)"
     relay = notify.get("smtp") or {}
     if len(relay) == len(RELAY):
         yield from (("notify.smtp", error) for error in _secret_errors(relay))
