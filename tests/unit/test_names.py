@@ -48,7 +48,7 @@ def test_five_words_have_one_meaning_each(checkout):
         r"(boot_|disk_|guest_|resync_|start_)order|start_orders|(Card)?Order"
         r"|claims|guest_claim|Claim|NodeClaims"
         r"|(left_)?holds|shutdown_hold|(Cib)?Hold"
-        r"|(held|split_brain)_mark|history_marks"
+        r"|(boot|held|split_brain)_mark|history_marks"
         r"|copy_(boot|group|lines|network|watch)|Copy(Group|Watch)|GuestCopy"
         r"|(clone|disk|firmware)_copy\w*|((definition|firmware|home|node|own)_)?copies|virt_copy_in"
         r"|DiskCopy\w*|NodeCopy|LocalCopies|Copy(Result|Cancelled)"
