@@ -23,7 +23,7 @@ class Pair:
         monkeypatch.setattr(attrd_updater, "query_all", lambda *_args, **_how: dict(self.values))
         monkeypatch.setattr(attrd_updater, "write", self._write)
 
-    def _write(self, host, _name, value, timeout):
+    def _write(self, host, _name, value, timeout, node):
         self.values[host.node] = value
         self.writes += 1
 
