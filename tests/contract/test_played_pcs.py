@@ -43,7 +43,7 @@ def find_edit(command):
 def list_played(name):
     """Return the commands of a rule's finding that are complete, and played."""
     findings = check.check(examples.facts(*CASES[name])).findings
-    finding = next(each for each in findings if each.rule == name.partition(",")[0])
+    finding = next(each for each in findings if each.code == name.partition(",")[0])
     commands = (each.command for each in finding.remedies if not each.blanks)
     return [command for command in commands if find_edit(command) and NEEDS_SBD not in command]
 
