@@ -1,18 +1,19 @@
-"""Keep the nodes of a pair from switching each other off when their only switch comes back.
+"""Have the node of a pair that is to lose a split give way, where a delay does not decide the race.
 
 A delay gives one node a head start in a split. Pacemaker counts it from the request (schedule_stonith_command), so it
-is used up while no fence device can be reached, and both fence agents get through together. Therefore the node that is
-to lose ends the agents that its fencer starts, until the other node has had its turn.
+is used up while the only switch is away, and both fence agents get through together. And it has to fit into
+Pacemaker's timeout, which is too short for a busy node with the only data, or for a slow controller. Therefore the node
+that is to lose ends the agents that its fencer starts, until the other node has had its turn.
 
 Invariant: this only makes fencings fail, which Pacemaker takes for no proof of anything. It changes no setting, so
-it ends with its process. It begins only where no device can be reached.
+it ends with its process. It begins only where no device can be reached, or on a node without any current disk.
 """
 
 from __future__ import annotations
 
 import contextlib
 import threading
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING
 
 from kvmha.alert import silent_devices
@@ -21,6 +22,7 @@ from kvmha.host import SIGKILL, CommandError, Host, system_log
 from kvmha.nodes import fencing_request
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.networks.network_links import why_link_cut
+from kvmha.tools import drbd
 from kvmha.tools.corosync import corosync_quorumtool
 from kvmha.tools.linux import processes
 from kvmha.tools.network import network_path, rtnetlink
@@ -36,6 +38,9 @@ HEAD_START_S = 180.0
 
 ANSWERED_HEAD_START_S = 90.0
 """From the last silence of the devices, behind a switch that has kept the carrier."""
+
+DATA_HEAD_START_S = 120.0
+"""From the loss of a peer that has the only current data: Pacemaker gives each attempt a minute."""
 
 AGENT_POLL_S = 0.1
 """An agent needs longer to start, to ask for the power's state, and to send its command."""
@@ -72,7 +77,25 @@ def _give_way_in_split(host: Host) -> None:
     all_devices = [*devices, *silent_devices.list_devices(facts, online[0])]
     is_cut_off = _are_cut(host, devices) or silent_devices.are_silent(host, all_devices)
     if devices and is_cut_off and _may_lose(host, facts, online[0], lost[0]):
-        _hold_back(host, facts, lost[0])
+        with _held_back(host, facts, lost[0], f"cannot reach the fence devices of {lost[0]}"):
+            _wait_for_turn(host, facts, lost[0])
+    elif devices and _lacks_all_data(host, facts, lost[0]):
+        with _held_back(host, facts, lost[0], f"{lost[0]} has the only current data"):
+            for _ in host.poll(DATA_HEAD_START_S, POLL_S):
+                if not _is_undecided(host, lost[0]):
+                    break
+
+
+def _lacks_all_data(host: Host, facts: Facts, peer: str) -> bool:
+    """Tell whether this node has no current replica, and the choice of the survivor has favoured the peer for that."""
+    from kvmha.cluster.facts.fence_levels import list_levels
+    from kvmha.policy.fencing.fencing_levels import predict_course
+    from kvmha.policy.fencing.survivor import WITHOUT_DATA_S
+
+    if predict_course(list_levels(facts, peer)).wait_s < WITHOUT_DATA_S or not host.may_exist(drbd.LOADED):
+        return False
+    replicas = drbd.replicas(host, timeout=TIMEOUT_S)
+    return bool(replicas) and not any(each.is_up_to_date for each in replicas)
 
 
 def is_to_lose(facts: Facts, snapshot: ClusterSnapshot, here: str, peer: str) -> bool:
@@ -119,13 +142,14 @@ def _is_cut(host: Host, device: FenceDevice) -> bool:
     return not name or any(link.name == name and why_link_cut(link, links) for link in links)
 
 
-def _hold_back(host: Host, facts: Facts, peer: str) -> None:
+@contextlib.contextmanager
+def _held_back(host: Host, facts: Facts, peer: str, reason: str) -> Iterator[None]:
     fencers = processes.find_by_program(FENCER)
-    _log(f"cannot reach the fence devices of {peer}: holding back its fencing, so that only one node is fenced")
+    _log(f"{reason}: holding back its fencing, so that only one node is fenced")
     agents = {device.agent for device in silent_devices.list_devices(facts, peer)}
     threading.Thread(target=_end_agents, args=(host, fencers, agents), daemon=True).start()
     try:
-        _wait_for_turn(host, facts, peer)
+        yield
     finally:
         agents.clear()
     _log(f"no longer holding back the fencing of {peer}")

@@ -3028,10 +3028,18 @@ one-device-waits:
 both-hosts-off:
   harm: the nodes of a pair switch each other off when their only switch comes back
   file: alert/fence_race.py
-  text: '        _hold_back(host, facts, lost[0])'
-  instead: '        pass'
+  text: '    if devices and is_cut_off and _may_lose(host, facts, online[0], lost[0]):'
+  instead: '    if False:'
   tests:
     - sim/test_switch.py::test_one_host_stays_on_and_the_other_comes_back[20]
+
+host-without-data-fences-first:
+  harm: a host with a dead disk switches off the only current data, because its peer's fencing is slow
+  file: alert/fence_race.py
+  text: '    elif devices and _lacks_all_data(host, facts, lost[0]):'
+  instead: '    elif False:'
+  tests:
+    - sim/test_dead_disks.py::test_the_host_with_the_data_survives_a_split_in_which_its_own_fencing_is_slow
 
 fenced-member-stays-off:
   harm: a node that is fenced as a member counts as back, and stays off

@@ -14,6 +14,7 @@ from tests.sim.dead_disks import fail_disk, revive_disks
 from tests.sim.described import live
 from tests.sim.guests import END
 from tests.sim.pace import Pace
+from tests.sim.switch import Switch
 from tests.sim.tools import timers
 from tests.sim.tools.drbd_replica import DISKLESS, UP_TO_DATE
 
@@ -104,3 +105,33 @@ def test_a_guest_that_loses_its_disk_and_then_the_link_restarts_on_the_host_with
     world.cut_path("drbd")
     world.sleep(300)
     assert invariants.find_places(world) == {"web1": "n2"}, world.story()
+
+
+@DEAD_DISK
+def test_the_host_with_the_data_survives_a_split_in_which_its_own_fencing_is_slow(monkeypatch):
+    world = pair.pair()
+    ill, well = world.nodes["n1"], world.nodes["n2"]
+    fail_disk(world, "n1")
+    world.sleep(60)
+    boots = well.boots
+    Switch(world, monkeypatch).excuse("n1")
+    ill.has_controller = False
+    world.cut_off(ill)
+    world.sleep(100)
+    assert (well.has_power, well.boots) == (True, boots), world.story()
+    ill.has_controller = True
+    assert world.wait_until(lambda: not ill.has_power, 60), world.story()
+    world.cut_off(ill, False)
+    world.sleep(150)
+    assert (well.boots, invariants.find_places(world)) == (boots, {"web1": "n2"}), world.story()
+
+
+@DEAD_DISK
+def test_a_host_without_data_still_fences_a_peer_that_has_died(monkeypatch):
+    world = pair.pair()
+    fail_disk(world, "n1")
+    world.sleep(60)
+    Switch(world, monkeypatch).excuse("n2")
+    invariants.cut_power(world, world.nodes["n2"])
+    assert world.wait_until(lambda: "n1: fences n2" in world.story(), 200), world.story()
+    assert world.wait_until(lambda: invariants.find_places(world) == {"web1": "n2"}, 300), world.story()

@@ -59,7 +59,7 @@ WITHOUT_DATA_S = 40.0
 """The least delay for a rival that has no current disk at all, and so can take over no guest on DRBD.
 
 It is idle, while the survivor may have to elect itself beside all guests and their handlers. Pacemaker gives a
-fencing a minute.
+fencing a minute, so the rest of the head start comes from ``alert.fence_race``.
 """
 
 AS_NOW = "it would survive a split today as well"
