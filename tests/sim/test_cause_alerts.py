@@ -7,7 +7,8 @@ import re
 
 import pytest
 
-from tests.sim import clusters, invariants, lost_redundancy, mailboxes, repeated_faults
+from tests.sim import clusters, invariants, lost_redundancy, mailboxes, pair, repeated_faults
+from tests.sim.dead_disks import fail_disk
 from tests.sim.described import DESCRIPTION, describe
 from tests.sim.test_causes import FAULTS
 from tests.sim.test_drills import finish, start
@@ -177,3 +178,17 @@ def test_status_is_reduced_until_a_test_has_arrived_from_each_node():
     world.kvmha("n1", setup, rc=0)
     world.kvmha("n1", "alerts --test", rc=1)
     assert (read_point(world), mailboxes.take(world)) == ("", [])
+
+
+@pytest.mark.in_turns
+@pytest.mark.lasting_fault("the disk stays dead")
+@pytest.mark.parametrize("is_gone", [True, False])
+def test_a_replica_that_does_not_start_on_its_dead_disk_is_no_further_alarm(is_gone):
+    world = mailboxes.connect(pair.pair())
+    fail_disk(world, "n1", is_gone=is_gone)
+    wait(world)
+    assert len(mailboxes.take(world)) == 1
+    world.run("n1", "systemctl", "reboot")
+    wait(world, 420)
+    assert [mail["Subject"] for mail in mailboxes.take(world)] == []
+    assert "does not run on n1" not in world.kvmha("n2", "status").out

@@ -175,6 +175,11 @@ class BrokenParts:
 
     def _explains_stop(self, stopped: stopped_resources.StoppedResource) -> bool:
         resource = self._snapshot.resource(stopped.name)
+        disk = self._disk_of.get(stopped.name, "")
+        if dead := {node for node, disks in self.disks.items() if disk in disks}:
+            # After a reboot, a replica does not start on its dead disk.
+            holders = {replica.node for replica in self._snapshot.replicas if replica.disk == disk}
+            return holders - self.list_nodes(disk) <= dead | self.hosts and bool(self.list_nodes(disk))
         if resource is not None and resource.nodes:
             return self.hosts.issuperset(resource.nodes)
         failures = [each for each in self._snapshot.failures if each.resource == stopped.name]
