@@ -80,7 +80,7 @@ interval:
   kvmha/tools/network/service_clients.py: 3
 
 due:
-  kvmha/features/report/morning.py: 1
+  kvmha/features/report/daily_report.py: 1
   kvmha/actions/backup_store/cluster_records.py: 3
   kvmha/actions/pools/measurement.py: 2
   kvmha/actions/replication/verify.py: 1

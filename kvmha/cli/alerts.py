@@ -48,7 +48,7 @@ def run(args: argparse.Namespace, host: Host) -> int:
     delivered, failed = held_back.send_summary(host) if args.tell and not args.dry_run else ((), ())
     planned = held_back.list_channels(host) if args.tell and args.dry_run else ()
     if args.tell and alert_conf.read_channels(host).described.report:
-        from kvmha.features.report.morning import send_if_due
+        from kvmha.features.report.daily_report import send_if_due
 
         daily = send_if_due(host, is_dry_run=args.dry_run)
         failed += daily.failed

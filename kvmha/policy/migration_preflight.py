@@ -10,6 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from kvmha.policy.cluster import manual_bans
+from kvmha.policy.cluster.absent_nodes import NODE_REMEDIES
+from kvmha.policy.cluster.stopped_resources import AFTER_DELAY
 from kvmha.policy.guests.guest_state import PAUSED_BY_IO_ERROR
 from kvmha.policy.hosts.processors import format_features
 from kvmha.policy.migration import migration_path
@@ -41,7 +43,7 @@ from kvmha.policy.migration.preflight_context import (
 from kvmha.policy.networks.vlan_bridges import find_needed
 from kvmha.policy.values.formats import format_mib
 from kvmha.problem import Problem
-from kvmha.remedy import about, advise, with_remedy
+from kvmha.remedy import about, advise, with_condition, with_remedy
 
 __all__ = [
     "BACKUP",
@@ -101,6 +103,14 @@ def judge_migration(view: PreflightContext) -> Preflight:
     return Preflight(guest=view.guest.name, source=source, target=view.target, verdict=verdict, reasons=ordered)
 
 
+def _refuse_absent(view: PreflightContext, code: str, node: ClusterNode, state: str, message: str) -> Problem:
+    """The remedy is in the sentence, as a preflight's JSON has no key for it."""
+    remedy = NODE_REMEDIES["being updated" if node.is_updated and not node.is_unclean else state]
+    if state == "in standby" and (not view.is_quorate or any(each.is_unclean for each in view.places)):
+        remedy = with_condition(AFTER_DELAY, remedy)
+    return make_refusal(code, with_remedy(f"{node.name} {message}", remedy.format(node=node.name)))
+
+
 def _cluster_reasons(view: PreflightContext) -> Iterator[Problem]:
     guest = view.guest
     target = view.target
@@ -112,20 +122,22 @@ def _cluster_reasons(view: PreflightContext) -> Iterator[Problem]:
         yield make_refusal("not-running", about(guest.name, f"active {where} (expected one node)"))
     elif guest.nodes == (target,):
         yield make_refusal("already-there", f"{guest.name} already runs on {target}")
-    if place is None or not place.is_online:
+    if place is None or (place.is_unclean and not place.is_online):
         yield make_refusal("target-offline", f"{target} is not online in the cluster")
+    elif not place.is_online:
+        yield _refuse_absent(view, "target-offline", place, "offline", "is not online in the cluster")
     elif place.is_standby:
-        yield make_refusal("target-standby", f"{target} is in standby")
+        yield _refuse_absent(view, "target-standby", place, "in standby", "is in standby")
     elif place.is_maintenance:
-        yield make_refusal("target-maintenance", f"{target} is in maintenance: the cluster starts nothing there")
+        yield _refuse_absent(view, "target-maintenance", place, "in maintenance", "is in maintenance")
     elif place.is_banned:
         remedy = manual_bans.advise_clearing(guest.name, target) if place.has_manual_ban else ""
         problem = f"a constraint bans {guest.name} from {target}"
         yield make_refusal("target-banned", with_remedy(problem, remedy))
     for node in view.places:
         if node.is_unclean:
-            message = f"{node.name} is to be fenced: until then it is not known what runs there"
-            yield make_refusal("fencing-pending", message)
+            message = "is to be fenced: until then it is not known what runs there"
+            yield _refuse_absent(view, "fencing-pending", node, "unclean", message)
     if not guest.is_managed:
         message = about(guest.name, "not managed, so the cluster does not move it (maintenance, or is-managed=false)")
         yield make_refusal("not-managed", message)

@@ -103,7 +103,7 @@ def test_on_a_cluster_that_is_well_everything_is_open(capsys):
         ),
         pytest.param(
             lambda host: vars(host).update(vars(Node("node-lost"))), (),
-            "nodes", "cannot run anything now", "bring all nodes back first", id="nodes",
+            "nodes", "is unclean", "kvmha cluster start --without", id="nodes",
         ),
         pytest.param(
             lambda host: vars(host).update(vars(Node("quorum-lost"))), (),

@@ -178,7 +178,7 @@ def test_getting_started_leads_to_a_guest_that_survives_a_power_cut_and_ends_at_
     log.write(run(bare, "n1", "kvmha migrate web1 n1"))
     log.write(run(bare, "n1", "kvmha drill run power-cut --node n2 --destructive --confirm n2"))
     make_disk_again(bare, "n2", "n1")
-    assert "nobody is told of a failure" in run(bare, "n1", "kvmha status", ok=(1,))
+    assert "alerts have no recipient" in run(bare, "n1", "kvmha status", ok=(1,))
     bare.write_file("n1", "/root/notified.yaml", read_description(checkout) + NOTIFY.format(bare.plan.watch_address))
     with mail_server.serve(bare, tmp_path) as (inbox, _recipients):
         log.write(run(bare, "n1", "kvmha cluster setup notified.yaml"))

@@ -158,7 +158,7 @@ def test_status_is_reduced_until_a_test_has_arrived_from_each_node():
     setup = f"cluster setup {DESCRIPTION}"
     describe(world, "notify: none\n", "")
     world.kvmha("n1", setup, rc=0)
-    assert read_point(world) == "reduced: nobody is told of a failure"
+    assert read_point(world) == "reduced: alerts have no recipient"
     assert "n2: not sent: no recipient" in world.kvmha("n1", "alerts --test", rc=1).out
 
     describe(world, "migration:", "notify: {mail: [ops@example.org]}\nmigration:")

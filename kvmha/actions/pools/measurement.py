@@ -19,6 +19,7 @@ from kvmha.actions.pools.storage import PoolStorage
 from kvmha.cluster.description.pool_resources import data_volume
 from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
+from kvmha.policy.cluster.absent_nodes import NODE_REMEDIES
 from kvmha.policy.disks import pool_growth, pool_state, repair_plan
 from kvmha.policy.disks.pool_growth import Point
 from kvmha.policy.disks.pool_state import PoolFill, PoolSample, name_first
@@ -120,7 +121,7 @@ def _measure(pools: ClusterPools, storage: PoolStorage, node: str) -> Iterator[F
 def _measure_node(pools: ClusterPools, storage: PoolStorage, name: str) -> Iterator[Finding]:
     node = storage.status.node(name)
     if node is None or not node.is_online:
-        yield Problem(level=REDUCED, said=f"{name} is offline", remedy=f"bring {name} back")
+        yield Problem(level=REDUCED, said=f"{name} is offline", remedy=NODE_REMEDIES["offline"].format(node=name))
         return
     # It asks the nodes that its status has, and fails as a whole.
     alone = storage.status.replace(nodes=(node,))

@@ -36,4 +36,4 @@ def gather_points(host: Host, snapshot: ClusterSnapshot, described: ClusterDescr
         yield point.replace(remedy=advise("kvmha alerts --test"))
     else:
         remedy = advise("kvmha cluster setup cluster.yaml", condition="add recipients to notify, or notify: none, then")
-        yield point.replace(said="nobody is told of a failure", remedy=remedy)
+        yield point.replace(said="alerts have no recipient", remedy=remedy)

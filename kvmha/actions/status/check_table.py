@@ -24,15 +24,6 @@ POINT = "check"
 
 CHECK = "kvmha cluster check --live"
 
-SAID_BY = {
-    "fencing-off": "fencing",
-    "fencing-none": "fencing",
-    "fencing-disabled": "fencing",
-    "fencing-self": "fencing",
-    "stop-all": "management",
-}
-"""Rules whose finding has no line of its own while that point is bad."""
-
 MOST_LINES = 5
 MOST_SUBJECTS = 3
 MOST_STEPS = 3
@@ -59,7 +50,7 @@ def with_findings(
     points = [
         _make_point(each, age, snapshot).replace(is_explained=_lacks_share(each, status))
         for each, age in zip(findings, ages)
-        if SAID_BY.get(each.code) not in bad
+        if RULES[each.code].point not in bad
     ]
     points.sort(key=lambda point: point.is_explained)
     if len(points) > MOST_LINES:

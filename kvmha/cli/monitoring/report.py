@@ -10,7 +10,7 @@ from kvmha.cli import output
 from kvmha.cli.times import parse_past
 from kvmha.cluster.html.report_file import write_report
 from kvmha.errors import UserError
-from kvmha.features.report import page, sending
+from kvmha.features.report import page, report_delivery
 from kvmha.features.report.period_report import gather_report
 from kvmha.host import Host
 from kvmha.policy.values.units import DAY_S
@@ -29,10 +29,10 @@ def run(args: argparse.Namespace, host: Host) -> int:
     if since >= until:
         raise UserError("--since: the period is empty (expected a time before --until)")
     if args.send:
-        sending.require_recipients(host)
+        report_delivery.require_recipients(host)
     report = gather_report(host, since, until, args.guest)
     if args.send:
-        return _print_delivery(args, sending.send_report(host, report, is_dry_run=args.dry_run))
+        return _print_delivery(args, report_delivery.send_report(host, report, is_dry_run=args.dry_run))
     if args.json:
         print(json.dumps({"summary": page.summarize(report), **plain(report)}, indent=2))
     elif args.html not in (None, "-"):
@@ -51,7 +51,7 @@ def _check_options(args: argparse.Namespace, host: Host) -> None:
         check_path(host, args.html)
 
 
-def _print_delivery(args: argparse.Namespace, delivery: sending.Delivery) -> int:
+def _print_delivery(args: argparse.Namespace, delivery: report_delivery.Delivery) -> int:
     changes = output.start_report(args)
     for label, texts in (("would send" if args.dry_run else "sent", delivery.told), ("not sent", delivery.failed)):
         for text in texts:

@@ -233,6 +233,7 @@ RULES = in_area(
     Rule(
         id="fencing-off",
         severity=ERROR,
+        point="fencing",
         needs=(CIB,),
         find=_check_fencing_off,
         looks_at="stonith-enabled.",
@@ -241,6 +242,7 @@ RULES = in_area(
     Rule(
         id="fencing-none",
         severity=ERROR,
+        point="fencing",
         needs=(CIB,),
         find=_check_fencing_none,
         looks_at="That each node has a fence device or a watchdog.",
@@ -249,6 +251,7 @@ RULES = in_area(
     Rule(
         id="fencing-disabled",
         severity=ERROR,
+        point="fencing",
         needs=(CIB,),
         find=_check_fencing_disabled,
         looks_at="target-role of the fence devices.",
@@ -298,6 +301,7 @@ RULES = in_area(
     Rule(
         id="fencing-self",
         severity=ERROR,
+        point="fencing",
         needs=(CIB,),
         find=_check_fencing_self,
         looks_at="Where a fence device may run.",

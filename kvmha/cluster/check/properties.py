@@ -325,6 +325,7 @@ RULES = in_area(
     Rule(
         id="stop-all",
         severity=ERROR,
+        point="management",
         needs=(CIB,),
         find=_check_stop_all,
         looks_at="stop-all-resources.",

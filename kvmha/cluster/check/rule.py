@@ -32,8 +32,20 @@ RING = "corosync.conf"
 CIB = "the CIB"
 NODES = "the nodes"
 
-FINDING_KEYS = ("rule", "severity", "area", "subjects", "said", "chain", "yaml", "commands", "by_hand", "is_assumed",
-                "blocks", "remedies")  # fmt: skip
+FINDING_KEYS = (
+    "rule",
+    "severity",
+    "area",
+    "subjects",
+    "said",
+    "chain",
+    "yaml",
+    "commands",
+    "by_hand",
+    "is_assumed",
+    "blocks",
+    "remedies",
+)
 
 
 class Rule(Record):
@@ -50,6 +62,8 @@ class Rule(Record):
     """Which of RING, CIB and NODES it cannot do without."""
     blocks: tuple[Blocked, ...] = ()
     """What its findings put at stake. With one of these even a warning counts for the status, as each error does."""
+    point: str = ""
+    """The point of the status that says the same: while that is bad, a finding has no line of its own there."""
     reads: tuple[str, ...] = ()
     """The fields that it judges whose defaults would pass for facts, where a node has not told them."""
 

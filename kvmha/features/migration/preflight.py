@@ -10,6 +10,7 @@ from kvmha.actions.guest_config.guest_resource import GuestResource
 from kvmha.cluster.description import primary_role
 from kvmha.cluster.state import node_bridges, node_report
 from kvmha.cluster.state.missing_needs import ObjectsView, find_missing
+from kvmha.cluster.state.update_record import find_updated_node
 from kvmha.errors import UserError
 from kvmha.features.migration import disks, path_check, placement_check
 from kvmha.features.migration.context import MigrationContext
@@ -217,6 +218,7 @@ def _gather_nodes(context: MigrationContext, guest: GuestResource) -> tuple[Clus
             is_standby=node.is_standby,
             is_unclean=node.is_unclean,
             is_maintenance=node.is_maintenance,
+            is_updated=node.is_standby and node.name == find_updated_node(context.records),
             is_banned=node.name in banned.values(),
             has_manual_ban=manual_bans.format_id(guest.name, node.name) in banned,
         )

@@ -10,13 +10,14 @@ from collections.abc import Iterable, Mapping
 
 from kvmha.policy import placement, quorum
 from kvmha.policy.backups import backup_plan
+from kvmha.policy.cluster.absent_nodes import describe_node
 from kvmha.policy.cluster.cluster_snapshot import REDUCED, ClusterSnapshot
 from kvmha.policy.fencing import fencing_levels, fencing_proof, level_proofs
 from kvmha.policy.recovery import failover
 from kvmha.policy.values.time_window import DAY_MIN, parse_window
 from kvmha.problem import BAD, WELL, Problem
 from kvmha.record import Record
-from kvmha.remedy import advise
+from kvmha.remedy import advise, join
 
 NODES = "nodes"
 QUORUM = "quorum"
@@ -104,12 +105,11 @@ def join_gates(judgements: Iterable[tuple[Problem, ...]]) -> tuple[Problem, ...]
 
 
 def _nodes_gate(snapshot: ClusterSnapshot) -> Problem:
-    away = [node.name for node in snapshot.members if not node.is_usable]
+    away = [describe_node(snapshot, node) for node in snapshot.members if not node.is_usable]
     if len(snapshot.members) < 2:
         return _closed(NODES, "only one node", "a drill needs another node that goes on")
     if away:
-        message = f"{', '.join(away)} cannot run anything now"
-        return _closed(NODES, message, "bring all nodes back first; " + advise("kvmha status", "says more"))
+        return _closed(NODES, ", ".join(said for said, _ in away), join("; ", (remedy for _, remedy in away)))
     return Problem(code=NODES, level=WELL, said="all nodes can run guests")
 
 

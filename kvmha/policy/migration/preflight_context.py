@@ -28,6 +28,8 @@ class ClusterNode(Record):
     is_standby: bool = False
     is_unclean: bool = False
     is_maintenance: bool = False
+    is_updated: bool = False
+    """A rolling update has drained it, and will undrain it."""
     is_banned: bool = False
     """A constraint of the configuration keeps the guest from it."""
     has_manual_ban: bool = False

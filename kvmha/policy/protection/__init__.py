@@ -14,7 +14,7 @@ from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.policy.protection.data_points import judge_backup, judge_disks, judge_firmware
 from kvmha.policy.protection.fencing_point import judge_fencing
 from kvmha.policy.protection.guests import as_watched, judge_guests, list_cluster_guests
-from kvmha.policy.protection.node_points import NODE_REMEDIES, judge_management, judge_nodes, judge_quorum, judge_split
+from kvmha.policy.protection.node_points import judge_management, judge_nodes, judge_quorum, judge_split
 from kvmha.policy.protection.records import (
     NOT_BACK,
     NOT_PROTECTED,
@@ -35,7 +35,6 @@ __all__ = [
     "NOT_BACK",
     "NOT_PROTECTED",
     "ROOM",
-    "NODE_REMEDIES",
     "GuestProtection",
     "ProtectionStatus",
     "judge_protection",

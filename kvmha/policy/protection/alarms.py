@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from kvmha.policy.cluster.absent_nodes import describe_node
 from kvmha.policy.cluster.booleans import is_true
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot, Node
-from kvmha.policy.protection.node_points import describe_node
 from kvmha.policy.protection.records import Cause, NodeLoss, ProtectionStatus
 from kvmha.problem import BAD, Problem
 from kvmha.record import Record

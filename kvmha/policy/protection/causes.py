@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import get_args
 
+from kvmha.policy.cluster.absent_nodes import describe_node
 from kvmha.policy.cluster.cluster_snapshot import REDUCED as DEGRADED
 from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.drbd.redundancy import Redundancy
@@ -15,7 +16,6 @@ from kvmha.policy.guests import run_state
 from kvmha.policy.guests.guest_state import HANGS, STUCK
 from kvmha.policy.protection.broken_parts import BrokenParts, DiskHome
 from kvmha.policy.protection.data_points import advise_new_disk
-from kvmha.policy.protection.node_points import describe_node
 from kvmha.policy.protection.records import NOT_BACK, Cause, GuestProtection, ProtectionStatus
 from kvmha.policy.protection.resource_points import advise_after_failure
 from kvmha.policy.values.formats import format_first, format_list

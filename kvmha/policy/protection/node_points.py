@@ -6,16 +6,16 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from kvmha.policy import quorum
-from kvmha.policy.cluster import stopped_resources
+from kvmha.policy.cluster.absent_nodes import AFTER_WORK, NODE_REMEDIES, describe_node
 from kvmha.policy.cluster.adoption import advise_continuation
-from kvmha.policy.cluster.cluster_snapshot import DEFAULTS, ClusterSnapshot, Node
+from kvmha.policy.cluster.cluster_snapshot import DEFAULTS, ClusterSnapshot
 from kvmha.policy.fencing import survivor
 from kvmha.policy.maintenance import cold_start
 from kvmha.policy.protection.records import format_first_three
 from kvmha.policy.recovery import failover
 from kvmha.policy.recovery.failover import FailureEvent
 from kvmha.problem import BAD, REDUCED, UNKNOWN, WELL, Problem
-from kvmha.remedy import advise, join, with_condition, with_remedy
+from kvmha.remedy import advise, join
 
 if TYPE_CHECKING:
     from kvmha.problem import Level
@@ -28,49 +28,6 @@ CLUSTER_SWITCHES = {
 
 RESTART_MARK = "kvmha-restart"
 """The cluster property with the node whose kvmha cluster setup has set maintenance-mode, and the time."""
-
-_AFTER_WORK = "when the work is done:"
-
-_START_WITHOUT = "kvmha cluster start --without {node}"
-
-NODE_REMEDIES = {
-    "unclean": advise(_START_WITHOUT, condition="wait until {node} is fenced; if that fails:"),
-    "unclean, and its fencing has failed": advise(
-        _START_WITHOUT, condition="make sure that {node} has no power, at its plugs if need be, and only then run"
-    ),
-    "offline": with_remedy(
-        "bring {node} back", advise("kvmha log --node {node}", "shows its log", condition="if it can be reached,")
-    ),
-    "pending": advise(_START_WITHOUT, condition="wait until {node} has joined; if it is dead:"),
-    "in maintenance": advise("pcs node unmaintenance {node}", condition=_AFTER_WORK),
-    "shutting down": "wait until the guests have left {node}",
-    "in standby": advise("kvmha undrain {node}"),
-    "being updated": advise("kvmha update status", "shows how far the update of {node} is"),
-}
-
-
-def describe_node(snapshot: ClusterSnapshot, node: Node) -> tuple[str, str]:
-    """Return why a node cannot run guests, and the remedy; both are empty if it can."""
-    states = {
-        "unclean, and its fencing has failed": node.is_unclean and node.has_failed_fencing,
-        "unclean": node.is_unclean,
-        "offline": not node.is_online,
-        "pending": node.is_pending,
-        "in maintenance": node.is_maintenance,
-        "in standby": node.is_standby,
-        "shutting down": node.attributes.get("shutdown", "0") != "0",
-    }
-    state = next(filter(states.get, states), "")
-    if not state:
-        return "", ""
-    # Until its update is done, its standby stays, also while it is offline; unless no other node can run guests.
-    is_updated = node.name == snapshot.updated_node and node.is_standby and not node.is_unclean
-    if is_updated and any(each.is_usable for each in snapshot.members):
-        return f"{node.name} is {state}", NODE_REMEDIES["being updated"].format(node=node.name)
-    remedy = NODE_REMEDIES[state].format(node=node.name)
-    if state == "in standby" and stopped_resources.is_start_delayed(snapshot):
-        remedy = with_condition(stopped_resources.AFTER_DELAY, remedy)
-    return f"{node.name} is {state}", remedy
 
 
 def judge_nodes(snapshot: ClusterSnapshot) -> Problem:
@@ -110,7 +67,7 @@ def judge_management(snapshot: ClusterSnapshot) -> Iterable[Problem]:
     for name, effect in CLUSTER_SWITCHES.items():
         if snapshot.is_property_true(name):
             yield point.replace(
-                said=f"{name} is set: {effect}", remedy=advise(f"pcs property set {name}=", condition=_AFTER_WORK)
+                said=f"{name} is set: {effect}", remedy=advise(f"pcs property set {name}=", condition=AFTER_WORK)
             )
             return
     # A guest that is blocked, or waits for a failed replica, is unmanaged too; the point of the actions has its remedy.
@@ -120,7 +77,7 @@ def judge_management(snapshot: ClusterSnapshot) -> Iterable[Problem]:
     if guests:
         owner = guests[0].unmanaged_by or names[0]
         where = "defaults update" if owner == DEFAULTS else f"meta {owner}"
-        remedy = advise(f"pcs resource {where} is-managed= maintenance=", condition=_AFTER_WORK)
+        remedy = advise(f"pcs resource {where} is-managed= maintenance=", condition=AFTER_WORK)
         if guests[0].adoption:
             remedy = advise_continuation(names[0], guests[0].adoption)
         if any(node.is_maintenance and node.name in guests[0].nodes for node in snapshot.nodes):

@@ -139,7 +139,7 @@ def test_a_guest_that_is_there_already_is_refused(host, capsys):
 @pytest.mark.parametrize(
     ("state", "message"),
     [
-        ({"online": "true", "standby": "true"}, "n2 is in standby"),
+        ({"online": "true", "standby": "true"}, "n2 is in standby (kvmha undrain n2)"),
         ({"online": "false", "standby": "false"}, "not online"),
     ],
 )
@@ -151,7 +151,7 @@ def test_a_target_that_takes_no_guests_is_refused(host, libvirt, capsys, state, 
 def test_a_node_that_is_off_is_not_waited_for(host, libvirt, capsys):
     host.commands[crm_mon.ARGV] = STATUS.format(online="false", standby="false")
     asked = libvirt.calls
-    assert refused(host, capsys, "migrate", "web1", "n2") == "n2 is not online in the cluster"
+    assert refused(host, capsys, "migrate", "web1", "n2").startswith("n2 is not online in the cluster (bring n2 back")
     assert asked.count("versions") == 1, "of the source alone"
     assert network_path.lookup_argv("n2") not in host.ran
 

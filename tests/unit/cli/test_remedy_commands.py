@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from kvmha.cli.monitoring.remedy_commands import add_commands, list_commands
-from kvmha.policy.protection import NODE_REMEDIES
+from kvmha.policy.cluster.absent_nodes import NODE_REMEDIES
 from kvmha.problem import Problem
 from kvmha.record import plain
 from kvmha.remedy import advise, advise_step

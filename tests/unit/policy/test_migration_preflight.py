@@ -65,6 +65,12 @@ def test_where_all_is_well_it_moves_live_and_nothing_is_said():
             "n2 is not online",
         ),
         (changed(places=(N1, N2.replace(is_standby=True))), REFUSED, "target-standby", "n2 is in standby"),
+        (
+            changed(places=(N1, N2.replace(is_standby=True, is_updated=True))),
+            REFUSED,
+            "target-standby",
+            "n2 is in standby (kvmha update status",
+        ),
         (changed(places=(N1, N2.replace(is_maintenance=True))), REFUSED, "target-maintenance", "n2 is in maintenance"),
         (changed(guest={"is_managed": False}), REFUSED, "not-managed", "web1: not managed"),
         (changed(places=(N1, N2.replace(is_banned=True))), REFUSED, "target-banned", "bans web1 from n2"),

@@ -13,9 +13,9 @@ from collections.abc import Mapping
 
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.features.report import sending
+from kvmha.features.report import report_delivery
 from kvmha.features.report.period_report import gather_report
-from kvmha.features.report.sending import Delivery
+from kvmha.features.report.report_delivery import Delivery
 from kvmha.host import CommandError, Host
 from kvmha.store.attributes import REPORT_FAILURES, REPORT_SENT
 from kvmha.tools import alert_conf
@@ -61,7 +61,7 @@ def _take_turn(live: LiveCluster, due: datetime.datetime, *, is_dry_run: bool) -
     delivery = Delivery()
     try:
         report = gather_report(host, since.timestamp(), due.timestamp())
-        delivery = sending.send_report(host, report, is_dry_run=is_dry_run)
+        delivery = report_delivery.send_report(host, report, is_dry_run=is_dry_run)
     finally:
         if not is_dry_run and not delivery.told:
             node_attributes.write(host, REPORT_FAILURES, f"{today}/{failures.get(live.here, 0) + 1}")
