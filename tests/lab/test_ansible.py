@@ -119,7 +119,7 @@ def test_the_role_sets_a_cluster_up_once_and_drains_its_nodes(controller):
     description.write_text(description.read_text().replace("prefers: n1", "prefers: n1\n    priority: 7", 1))
     before = controller.lab.run("n1", "cibadmin", "--query", "--scope=resources", timeout=30).out
     printed, changed = controller.play("site.yaml", "--check")
-    assert "meta.priority: 1 -> 7" in printed
+    assert "web1: priority 1 -> 7" in printed
     assert changed["n1"]
     assert controller.lab.run("n1", "cibadmin", "--query", "--scope=resources", timeout=30).out == before
 

@@ -161,7 +161,7 @@ def test_by_ssh_nothing_is_written_unless_all_nodes_can_be_set_up():
 def test_a_new_pool_is_a_difference_although_no_resource_changes():
     world = applied()
     describe(world, "guests:", f"pools: [{{name: nas, folder: {SHARED}}}]\nguests:")
-    assert "changed: settings of kvmha" in unchanged(world, DIFF, rc=1)
+    assert f"pools.nas.folder: (unset) -> {SHARED}\n" in unchanged(world, DIFF, rc=1)
     assert json.loads(world.kvmha("n1", f"{APPLY} --json", rc=0).out)["applied"] == ["settings"]
     assert unchanged(world, DIFF, rc=0) == "no differences\n"
 
@@ -174,9 +174,7 @@ def test_a_second_application_changes_nothing_and_every_node_shows_the_descripti
     copy = world.kvmha("n2", "cluster show", rc=0).out
     assert copy == read_description(world).replace("password: kvmha", "password: ...")
     world.nodes["n1"].files.put(DESCRIPTION, copy)
-    assert "cluster.yaml:7: nodes[0].fencing.options.password: ... stands for a hidden password" in unchanged(
-        world, APPLY, rc=2
-    )
+    assert "no differences" in unchanged(world, APPLY, rc=0)
 
 
 def test_no_token_or_login_of_an_alert_is_printed():
@@ -206,7 +204,7 @@ def test_a_restart_is_refused_unless_it_is_allowed():
     world = applied()
     move_config(world, "web1")
     told = unchanged(world, f"{APPLY} --dry-run", rc=1)
-    assert "changed: primitive web1" in told
+    assert f"web1: config {SHARED}/web1.xml -> {SHARED}/new.xml\n" in told
     assert "would be refused: it would restart web1" in told
     message = "it would restart web1 (resource definition change) (--allow-restart permits that)"
     assert message in unchanged(world, APPLY, rc=2)
@@ -263,7 +261,7 @@ def test_a_cluster_that_was_set_up_without_apply_is_told_why_its_values_are_kept
     edit_cib(world, lambda root: own_properties.write(root, blocks.APPLIED, {}))
     describe(world, "guests:", "properties: {load-threshold: 900%}\nguests:")
     out = world.kvmha("n1", APPLY, rc=0).out
-    assert "changed by hand, kept: " in out
+    assert "load-threshold 1000% (in the description: 900%): changed by hand, kept" in out
     assert "nothing was applied here before: every difference counts as made by hand (--overwrite all" in out
     assert out.endswith("all else matches the description\n")
     out = world.kvmha("n1", f"{APPLY} --overwrite all", rc=0).out

@@ -65,12 +65,12 @@ def test_a_definition_comes_with_its_guest_and_follows_its_file_unless_it_was_ed
     assert "no differences" in unchanged(world, APPLY, rc=0)
     uuid = next(each.uuid for each in invariants.find_qemus(world) if each.name == "db1")
     put(world, XML.replace("256", "512"))
-    assert "    definition: sha256 " in world.kvmha("n1", APPLY, rc=0).out
+    assert "db1: definition changes (applies from its next start on)\n" in world.kvmha("n1", APPLY, rc=0).out
     definition = stored(world)["db1"]
     assert (definition.revision, uuid in definition.xml, ">512</memory>" in definition.xml) == (2, True, True)
     assert live(world).records.resource("db1").utilization["hv_memory"] == "512"
     edit(world, "pc-q35-7.2", "pc-q35-7.1")
-    assert "changed by hand, kept: primitive db1\n    definition: sha256 " in world.kvmha("n1", APPLY, rc=0).out
+    assert "db1: definition changed in the cluster, kept (" in world.kvmha("n1", APPLY, rc=0).out
     assert "pc-q35-7.1" in stored(world)["db1"].xml
     world.kvmha("n1", f"{APPLY} --overwrite db1", rc=0)
     assert "pc-q35-7.2" in stored(world)["db1"].xml

@@ -51,7 +51,7 @@ def test_a_guest_comes_in_one_transaction_and_goes_with_its_definition_in_a_file
         world, lambda w: ("new1" in read_stored(w), bool(read_cib(w).resource("new1")), "new1" in describe_guests(w))
     )
     out = world.kvmha("n1", line, rc=0).out
-    assert "add this under guests in your cluster.yaml: {name: new1, prefers: n3, recovery_limit: 450}\n" in out
+    assert "in place of entries with these names:\n  - {name: new1, prefers: n3, recovery_limit: 450}\n" in out
     assert out.endswith("new1: running on n3\n")
     version = find_root(world).get("epoch")
     assert (run_both(world, line)["result"], find_root(world).get("epoch")) == ("unchanged", version)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from kvmha.cluster.description import stored_description
 from tests.sim import clusters
 from tests.sim.described import live, unchanged
 from tests.sim.files import File
@@ -53,9 +54,12 @@ def test_a_token_is_not_shown_logged_or_in_a_backups_description(world, monkeypa
 
 
 def test_a_hidden_probe_does_not_replace_the_real_one(world):
-    shown = world.kvmha("n1", "cluster show", rc=0).out.replace("password: ...", "password: kvmha")
+    shown = world.kvmha("n1", "cluster show", rc=0).out
     world.nodes["n1"].files.put("/root/shown.yaml", shown)
-    for line in ("cluster apply /root/shown.yaml", f"guest set web1 service.probe={SHOWN}"):
+    world.nodes["n1"].files.put("/root/other.yaml", shown.replace(SHOWN, "http://10.77.0.99/..."))
+    for line in ("cluster apply /root/other.yaml", f"guest set web1 service.probe={SHOWN}"):
         assert "service.probe: ... stands for a hidden password" in unchanged(world, line, rc=2)
+    world.kvmha("n1", "cluster apply /root/shown.yaml", rc=0)
+    assert stored_description.read(live(world).records).guests[-1].service.probe == PROBE
     world.kvmha("n1", "guest set web1 service.timeout=40", rc=0)
     assert live(world).records.resource("web1").params["service_probe"] == PROBE

@@ -31,7 +31,7 @@ from kvmha.store import blocks
 from kvmha.store.files import DEFINITION_COPY, LAST_EQUAL, LEFT_DISKS, OWN_CIB, SHARED_CIB
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import editor, guest_order, own_properties
-from tests.sim import clusters, invariants, pair, programs, sites
+from tests.sim import clusters, drift, invariants, pair, programs, sites
 from tests.sim.formats import record, storage
 from tests.sim.guests import DROP, END, REWIND, STOP
 from tests.sim.tools import timers
@@ -195,6 +195,28 @@ def test_the_copies_of_the_configuration_and_of_the_definitions_are_read():
     assert (list(kept.current), "kvmha-disks" in kept.records) == (["web1"], True)
     for path in (SHARED_CIB.path, OWN_CIB.path):
         assert lost_configurations.read_definitions(cib.load(files.read(path).decode())) == kept.current
+
+
+@pytest.mark.parametrize("name", RECORDED[1:])
+@pytest.mark.in_turns
+def test_nothing_that_a_release_has_written_is_changed_by_hand(name):
+    world = boot(name)
+    node = next(iter(world.nodes))
+    drift.save_shown(world, node)
+    out = world.kvmha(node, f"cluster apply {drift.SHOWN}", rc=0).out
+    assert [line for line in out.splitlines() if "by hand" in line] == []
+    drift.check_shown(world, node)
+
+
+@pytest.mark.in_turns
+def test_apply_takes_notify_from_the_disks_that_verbs_of_0_3_have_made():
+    world = boot("4-pair")
+    clones = [each.id for each in read_cib(world).resources if each.meta.get("notify") == "true"]
+    assert clones
+    out = world.kvmha("n1", "cluster apply /root/cluster.yaml", rc=0).out
+    assert (f"clone {clones[0]}: meta.notify true -> (unset)" in out, "by hand" in out) == (True, False)
+    assert [each.id for each in read_cib(world).resources if "notify" in each.meta] == []
+    assert len(list_boots(world)) == 1
 
 
 # ------------------------------------------------------------------ the migration

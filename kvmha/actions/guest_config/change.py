@@ -78,6 +78,8 @@ class GuestChange(Record):
             raise ChangedMeanwhile(self.name, stored.get(domain))
         cib_definitions.write(root, {**stored, domain: self.stored})
         is_new = editor.find_element(root, self.name) is None
+        if self.fields:
+            stored_description.bring_up_to_date(root)
         self.resource.apply(root)
         earlier = _find_guest(self.before, self.name) or self.guest
         open_disks.write(root, add=self.still_open, remove=(*earlier.disks, *self.guest.disks))

@@ -22,7 +22,7 @@ from kvmha.actions.command_frame.frame import SAME_COMMAND, Operation, operate
 from kvmha.actions.guest_config import change, old_configurations
 from kvmha.actions.guest_config.change import GuestChange, find_guest, read_definitions
 from kvmha.actions.guest_config.old_configurations import History
-from kvmha.cluster.description import description_text, primary_role
+from kvmha.cluster.description import description_text, primary_role, stored_description
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import cluster_source
@@ -173,12 +173,28 @@ class GuestStore:
 
     def write(self, planned: GuestChange) -> None:
         """Make a change that is checked. Raises UserError if the guest has changed since."""
-        self.live.edit(planned.apply)
+
+        def edit(root: cib.Element) -> cib.Element:
+            planned.apply(root)
+            return root
+
+        written = self.live.edit(edit)
         is_kept_whole = planned.previous is None and planned.fields.keys() <= KEPT_FIELDS
         if self.described is not None and planned.fields and not is_kept_whole:
-            entry = description_text.format_guest(planned.name, description_text.hide_in_fields(planned.fields))
-            entry += "".join(f", without {place}" for place, value in planned.fields.items() if not value)
-            self.options.report(f"add this under guests in your cluster.yaml: {entry}")
+            self._report_entries(planned, cib.read_records(written))
+
+    def _report_entries(self, planned: GuestChange, written: cib.Cib) -> None:
+        """Report what to paste into cluster.yaml."""
+        try:
+            text = stored_description.read_current(written)
+        except UserError:
+            text = None
+        entries = description_text.format_entries(description_text.hide_for_readers(text), planned.name) if text else []
+        if entries:
+            head = "put this under guests in your cluster.yaml, in place of entries with these names:"
+            self.options.report("\n  - ".join((head, *entries)))
+        else:
+            self.options.report(f"{planned.name}: change {', '.join(planned.fields)} in your cluster.yaml too")
 
     def report_definition(self, planned: GuestChange) -> None:
         """Report what a new definition has got, exposes and loses, as far as the earlier one has not."""

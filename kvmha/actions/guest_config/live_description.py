@@ -11,13 +11,11 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from kvmha.cluster.description import pool_resources, primary_role
-from kvmha.cluster.description.configuration.resources import UNLOCKED_FIRST
 from kvmha.cluster.description.fields import CLUSTER, ClusterDescription, DrbdResource, Guest, Node
 from kvmha.cluster.description.fields.resources import GUEST
-from kvmha.cluster.description.live_fields import read_fields
+from kvmha.cluster.description.live_fields import infer_lock_time, read_fields
 from kvmha.cluster.description.yaml_reader import build_record, defaults
 from kvmha.host import Host
-from kvmha.policy.guests.start_checks import NFS_LEASE_S
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Cib, Resource, pool_disks
 
@@ -144,17 +142,6 @@ def _guest(live: Cib, resource: Resource, disks: tuple[str, ...]) -> Guest:
         after=fields.after,
         disks=disks,
         migrate=fields.migrate,
-        lock_time=_infer_lock_time(live, name, disks, fields.after),
+        lock_time=infer_lock_time(live, name, disks, fields.after),
         options=options,
     )
-
-
-def _infer_lock_time(live: Cib, name: str, disks: tuple[str, ...], after: tuple[str, ...]) -> int | None:
-    """Return a lock_time that keeps a guest's place in the order of starts; None where the default does."""
-    places = {each.id for order in live.orders for each in order.sets if name in each.resources}
-    if not disks and f"{UNLOCKED_FIRST}-1" in places:
-        return 0
-    # A guest also starts late if it comes after one that does.
-    if disks and not after and f"{UNLOCKED_FIRST}-2" in places:
-        return NFS_LEASE_S
-    return None

@@ -6,13 +6,12 @@ described there. What neither of them mentions stays as it is.
 
 from __future__ import annotations
 
-from kvmha.cluster.description import primary_role, render
+from kvmha.cluster.description import render
 from kvmha.cluster.description.configuration import GUESTS_BEFORE_DEVICES
-from kvmha.cluster.description.configuration.resources import UNLOCKED_FIRST, disk_constraints
 from kvmha.cluster.description.fields import ClusterDescription, Guest
 from kvmha.policy.placement import COUNTING_STRATEGIES
 from kvmha.tools.pacemaker import cib
-from kvmha.tools.pacemaker.cib import Cib, Element, applied_digests, difference, editor, merge
+from kvmha.tools.pacemaker.cib import Element, difference, editor, merge
 
 REFERENCES = ("rsc", "with-rsc", "first", "then")
 """The attributes of constraints that name a resource."""
@@ -47,11 +46,9 @@ class ResourceChange:
         self._wanted = cib.load(render.render_guests(after))
         live = cib.parse(render.render_guests(before))
         self.differences = difference.compare(self._wanted.records, live, (difference.ALL,)).to_do()
-        self._ties = _list_ties(before, name) ^ _list_ties(after, name)
 
     def apply(self, root: Element) -> None:
         """Make the difference in a configuration."""
-        before = cib.read_records(root)
         # A constraint that stands there already is replaced: ids occur once.
         differences = [
             each.replace(live_id=each.item.id) if editor.find_element(root, each.item.id) is not None else each
@@ -60,34 +57,19 @@ class ResourceChange:
         merge.merge_differences(root, self._wanted.copy_tree(), differences)
         _start_before_devices(root, self._name)
         _drop_uncounted_utilization(root, self._name)
-        follow_start_orders(root, before, self._name)
-        if self._ties and self._name in applied_digests.read(before):
-            # They follow from the definition. As changes by hand they would keep a later apply from following it.
-            names = (*self._ties, *([self._name] if editor.find_element(root, self._name) is not None else ()))
-            applied_digests.follow(root, before, names, only=(f"params.{primary_role.PARAMETER}",))
-
-
-def follow_start_orders(root: Element, before: Cib, name: str) -> None:
-    """Have the place of a guest that is not described count as applied, in the two orders that hold all guests."""
-    if name in applied_digests.read(before):
-        return
-    changed = {*before.orders} ^ {*cib.read_records(root).orders}
-    names = {order.id for order in changed} & {UNLOCKED_FIRST, GUESTS_BEFORE_DEVICES}
-    if names:
-        applied_digests.follow(root, before, names)
-
-
-def _list_ties(description: ClusterDescription, name: str) -> set[str]:
-    guests = (guest for guest in description.guests if guest.name == name)
-    return {constraint.id for guest in guests for constraint in disk_constraints(guest)}
 
 
 def _start_before_devices(root: Element, name: str) -> None:
-    """Add a guest to those that start before the fence devices, where there is such a constraint."""
+    """Add a guest to the order that starts guests before fence devices, if any; it goes with the last guest."""
     guests = editor.find_element(root, f"{GUESTS_BEFORE_DEVICES}-1")
-    if guests is None or editor.find_element(root, name) is None:
+    if guests is None:
         return
-    if name not in [reference.get("id") for reference in guests]:
+    members = [reference.get("id") for reference in guests]
+    resource = editor.find_element(root, name)
+    if resource is None or resource.tag == "resource_ref":
+        if members == [name]:
+            editor.remove(editor.find_parent(guests))
+    elif name not in members:
         guests.append(root.makeelement("resource_ref", {"id": name}))
 
 

@@ -207,6 +207,12 @@ def _add_apply(verbs: Any) -> None:
     _add_arguments(diff)
     diff.add_argument("--json", action="store_true", help="print the differences as JSON")
     diff.add_argument(
+        "--strict",
+        action="store_true",
+        help="exit with 1 on any drift: also for changes by hand, guests that the file lacks, and host files. "
+        "Drains, stopped guests and kvmha's own holds are none",
+    )
+    diff.add_argument(
         "--flavour",
         choices=FLAVOURS[:2],
         help="the tool whose commands are shown (default: pcs, if it is installed)",

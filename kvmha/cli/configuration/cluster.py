@@ -16,14 +16,14 @@ from kvmha.tools.corosync import corosync_conf
 
 
 def show_description(args: argparse.Namespace, host: Host) -> int:
-    """Print the description that was applied last. Raises UserError if there is none."""
+    """Print the description that was applied last, as commands have changed it. Raises UserError if there is none."""
     live = LiveCluster(host).require()
     if args.draft:
         facts = facts_from_files(conf=read_text_file(host, corosync_conf.PATH), cib=live.text)
         assert facts.ring is not None
         print(first_description.draft(facts, facts.ring), end="")
         return 0
-    text = stored_description.read_text(live.records)
+    text = stored_description.read_current(live.records)
     if text is None:
         raise UserError(
             "no description in the cluster",

@@ -10,19 +10,18 @@ import sys
 from collections.abc import Iterator, Sequence
 
 from kvmha.cli.output import ChangeReport, start_report
-from kvmha.features.apply import apply_plan, apply_steps, difference_commands, host_files, new_cluster
+from kvmha.features.apply import apply_plan, apply_steps, difference_commands, difference_lines, host_files, new_cluster
 from kvmha.features.apply.apply_description import Applied, apply_file, plan_description
 from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
 from kvmha.features.apply.apply_steps import ApplyOptions
 from kvmha.features.apply.host_files import HostFiles
 from kvmha.host import Host
-from kvmha.policy.cluster.secret_names import HIDDEN, hide_addresses
+from kvmha.policy.cluster.secret_names import hide_addresses
 from kvmha.record import plain
 from kvmha.remedy import advise, with_remedy
 from kvmha.tools.pacemaker import cib, crmsh, pcs
-from kvmha.tools.pacemaker.cib import definition_changes
 from kvmha.tools.pacemaker.cib import difference as differences
-from kvmha.tools.pacemaker.cib.configuration_items import CONSTRAINT, FENCE_DEVICE
+from kvmha.tools.pacemaker.cib.configuration_items import FENCE_DEVICE
 from kvmha.tools.pacemaker.cib.difference import Difference, FieldChange
 
 DIFFERENT = 1
@@ -37,7 +36,8 @@ def print_differences(args: argparse.Namespace, host: Host) -> int:
         print(json.dumps(_plan_as_json(host, wanted, plan, args.flavour) | _files_as_json(args, files)))
     else:
         _print_plan(args, host, wanted, plan, files)
-    return DIFFERENT if plan.to_do() else 0
+    has_drift = args.strict and (plan.comparison.by_hand() or files.differing)
+    return DIFFERENT if plan.to_do() or has_drift else 0
 
 
 def chosen_options(args: argparse.Namespace, report: ChangeReport) -> ApplyOptions:
@@ -115,23 +115,9 @@ def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, pla
             "the cluster is stopped on this node: it would be started first, then compared; until then everything is "
             "new"
         )
-    for difference in plan.to_do():
-        print(format_headline(difference))
-        if difference.act == differences.CHANGE:
-            for change in difference.fields:
-                print(f"    {_format_change(change)}")
-    guests, by_hand = _without_added_guests(plan.comparison.by_hand())
-    if guests:
-        print(f"guests that are not in the description, kept: {', '.join(guests)}")
-    for line in _double_fencing_lines(plan):
+    changes = difference_lines.list_changes(wanted.description, plan)
+    for line in (*changes, *difference_lines.list_kept(plan), *_double_fencing_lines(plan)):
         print(line)
-    for difference in by_hand:
-        print(_manual_headline(difference))
-        for change in difference.kept:
-            print(
-                f"    {hide_addresses(change.field)}: {_format_value(change, change.live)} (in the description: "
-                f"{_format_value(change, change.wanted)})"
-            )
     if plan.comparison.by_hand() and plan.is_there and not plan.comparison.was_applied:
         print("nothing was applied here before: every difference counts as made by hand (--overwrite all replaces it)")
     for place in plan.comparison.unread:
@@ -139,7 +125,7 @@ def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, pla
     for line in _file_lines(args, files):
         print(line)
     for action in plan.disturbed:
-        print(f"this causes: {action.action} {action.subject} ({action.reason})")
+        print(f"this causes: {difference_lines.format_effect(action)}")
     # Not for apply itself, which runs other commands.
     if lines and args.dry_run:
         print("as commands:")
@@ -188,23 +174,6 @@ def _setup_commands(wanted: WantedCluster, flavour: str) -> list[str]:
     return [f"# kvmha cluster render --flavour {flavour} writes the script that sets up the cluster by ssh"]
 
 
-def format_headline(difference: Difference) -> str:
-    """Return the line for something that would be applied."""
-    labels = {differences.MAKE: "new", differences.CHANGE: "changed", differences.REMOVE: "no longer described"}
-    return f"{labels[difference.act]}: {difference.item.title}"
-
-
-def _without_added_guests(by_hand: Sequence[Difference]) -> tuple[list[str], list[Difference]]:
-    """Return the guests of kvmha guest add, and the differences that are not about them or their constraints."""
-    added = [each for each in by_hand if each.act == differences.REMOVE]
-    guests = [each.item.id for each in added if each.item.fields.get("params.definition") == "cluster"]
-    prefixes = tuple(f"{guest}-" for guest in guests)
-    suffixes = tuple(f"-{order}-{guest}" for guest in guests for order in ("then", "stops-after"))
-    constraints = (each.item.id for each in added if each.item.kind == CONSTRAINT)
-    own = {*guests, *(name for name in constraints if name.startswith(prefixes) or name.endswith(suffixes))}
-    return guests, [each for each in by_hand if each.item.id not in own]
-
-
 def _double_fencing_lines(plan: ApplyPlan) -> Iterator[str]:
     """Yield the fence devices of people's own at whose address a new one is made."""
 
@@ -223,31 +192,6 @@ def _double_fencing_lines(plan: ApplyPlan) -> Iterator[str]:
                 + advise(f"pcs stonith delete {old}", condition="if it passes, run")
             )
             yield with_remedy(f"{old} has the same address as the new {twins}", remedy)
-
-
-def _manual_headline(difference: Difference) -> str:
-    labels = {
-        differences.MAKE: "removed by hand, not created again",
-        differences.REMOVE: "made by hand, kept",
-        differences.CHANGE: "changed by hand, kept",
-    }
-    return f"{labels[difference.act]}: {difference.item.title}"
-
-
-def _format_change(change: FieldChange) -> str:
-    field = hide_addresses(change.field)
-    if change.live is None:
-        return f"{field}: {_format_value(change, change.wanted)}"
-    if change.wanted is None:
-        return f"{field}: {_format_value(change, change.live)} goes"
-    suffix = " (applies from the guest's next start on)" if change.field == definition_changes.FIELD else ""
-    return f"{field}: {_format_value(change, change.live)} -> {_format_value(change, change.wanted)}{suffix}"
-
-
-def _format_value(change: FieldChange, value: str | None) -> str:
-    if value is None:
-        return "absent"
-    return HIDDEN if change.is_secret else hide_addresses(value)
 
 
 def _plan_as_json(host: Host, wanted: WantedCluster, plan: ApplyPlan, flavour: str | None) -> dict[str, object]:
@@ -272,9 +216,14 @@ def _difference_as_json(difference: Difference) -> dict[str, object]:
         "fields": [_field_as_json(change) for change in difference.fields],
         "kept": [_field_as_json(change) for change in difference.kept],
         "by_hand": difference.by_hand,
+        "by_command": difference.by_command
+        or (bool(difference.kept) and all(each.by_command for each in difference.kept)),
     }
 
 
 def _field_as_json(change: FieldChange) -> dict[str, str | None]:
-    live, wanted = (None if value is None else _format_value(change, value) for value in (change.live, change.wanted))
+    live, wanted = (
+        None if value is None else difference_lines.format_value(change, value)
+        for value in (change.live, change.wanted)
+    )
     return {"field": hide_addresses(change.field), "live": live, "wanted": wanted}

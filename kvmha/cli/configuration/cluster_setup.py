@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from kvmha.cli.configuration import cluster_apply
 from kvmha.cli.output import start_report
-from kvmha.features.apply import cluster_setup, node_join
+from kvmha.features.apply import cluster_setup, difference_lines, node_join
 from kvmha.features.apply.apply_steps import ApplyError, ApplyOptions
 from kvmha.features.apply.cluster_setup import SetupResult
 from kvmha.features.apply.host_preparation import CertificateOptions
@@ -39,8 +39,8 @@ def _run(args: argparse.Namespace, work: Callable[[ApplyOptions, CertificateOpti
         return cluster_apply.FAILED
     if result.plan is None or result.applied is None:
         to_do = result.plan.to_do() if result.plan is not None else ()
-        for difference in to_do:
-            report.step(cluster_apply.format_headline(difference))
+        if to_do:
+            report.step(f"would apply: {', '.join(difference_lines.list_subjects(to_do))}")
         report.finish(to_do=[difference.item.id for difference in to_do])
         return 0
     kept = [difference.item.id for difference in result.plan.comparison.by_hand()]

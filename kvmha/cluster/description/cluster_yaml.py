@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import errno
 import functools
+import os
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, TypeVar
@@ -19,7 +20,14 @@ from kvmha.cluster.description.fields import CLUSTER, ClusterDescription
 from kvmha.cluster.description.guest_sizes import FindDefinition
 from kvmha.cluster.description.resource_ids import fence_device_id
 from kvmha.cluster.description.validation import TEMPLATE_BY_SIZE
-from kvmha.cluster.description.yaml_reader import MOST_VALUES, Reader, TooManyValues, build_record, make_mistake
+from kvmha.cluster.description.yaml_reader import (
+    MOST_VALUES,
+    Reader,
+    ReadFile,
+    TooManyValues,
+    build_record,
+    make_mistake,
+)
 from kvmha.errors import UserError
 from kvmha.host import Host
 from kvmha.policy.disks.pools import PoolDisk
@@ -29,7 +37,12 @@ from kvmha.remedy import about, join
 from kvmha.tools.pacemaker.cib import escaping, pool_disks
 
 FindDisks = Callable[[str], Iterable[PoolDisk]]
+FindKept = Callable[[Mapping[str, Any]], Mapping[str, str]]
+"""Returns the secrets that the cluster has for the reader's values, by their places."""
+
 T = TypeVar("T")
+
+LARGEST_SECRET = 1 << 20
 
 REPLACEMENT_CHARACTER = "\ufffd"
 """What replaces bytes that are not UTF-8, such as text in an old Windows encoding."""
@@ -39,6 +52,8 @@ NO_BREAK_SPACE = re.compile(r"^[ \t]*(?:- *)*(?:[\w.-]+:)?[ \t]*\u00a0", re.MULT
 
 QUOTED = re.compile(r" '(?!<|\\t')[^']*[^\W_][^']*'")
 """Text of the file in a message of YAML, with a letter or digit in it; not a token name (<scalar>) or a tab."""
+
+IN_FILE = re.compile(r"\bfile[\"']?\s*:")
 
 TOKEN_MS_BY_SIZE = {2: 2000, 3: 1300}
 """Default token by number of nodes: together with the consensus, a lost node is noticed in less than three seconds."""
@@ -97,9 +112,24 @@ def fence_devices(description: ClusterDescription) -> tuple[PlacedDevice, ...]:
 
 
 def read(host: Host, path: str, *, is_applied: bool = False) -> ClusterDescription:
-    """Read a file, without the guests' definitions. Raises DescriptionError, and UserError if there is no such file."""
+    """Read a file, without the files of definitions and passwords. Raises DescriptionError, UserError."""
     text = read_text(host, path)
-    return parse(text, path, keeps_all=_keeps_all(host, text), is_applied=is_applied)
+    read_probe = functools.partial(read_value, host, path)
+    return parse(text, path, keeps_all=_keeps_all(host, text), is_applied=is_applied, read_probe=read_probe)
+
+
+def read_value(host: Host, beside: str, name: str) -> str:
+    """Return the one line of a file that a description names, without its line break. Raises ValueError."""
+    path = os.path.join(os.path.dirname(beside), name)
+    try:
+        value = host.read_user_text(path, LARGEST_SECRET).rstrip("\r\n")
+    except OSError as error:
+        raise ValueError(f"cannot read {path}: {error.strerror}") from None
+    if REPLACEMENT_CHARACTER in value:
+        raise ValueError(f"{path}: not UTF-8")
+    if not value or not value.isprintable():
+        raise ValueError(f"{path}: {'not one line of text' if value else 'empty'}")
+    return value
 
 
 def read_complete(host: Host, path: str) -> ClusterDescription:
@@ -108,13 +138,23 @@ def read_complete(host: Host, path: str) -> ClusterDescription:
 
 
 def parse_complete(
-    host: Host, text: str, path: str, *, needs_secrets: bool = True, is_applied: bool = False
+    host: Host,
+    text: str,
+    path: str,
+    *,
+    needs_secrets: bool = True,
+    is_applied: bool = False,
+    find_kept: FindKept | None = None,
 ) -> ClusterDescription:
-    """Parse the text of a file, with the sizes that the guests' definitions say. Raises DescriptionError."""
+    """Parse the text of a file, with what the files beside it say: sizes and secrets. Raises DescriptionError."""
+    read_file = functools.partial(read_value, host, path)
     return parse(
         text,
         path,
         keeps_all=_keeps_all(host, text),
+        read_secret=read_file,
+        read_probe=read_file,
+        find_kept=find_kept,
         needs_secrets=needs_secrets,
         is_applied=is_applied,
         find_definition=guest_sizes.DefinitionFinder(host, path),
@@ -123,7 +163,8 @@ def parse_complete(
 
 
 def _keeps_all(host: Host, text: str) -> bool:
-    return escaping.is_truncated(text) and escaping.escapes_fully_here(host)
+    may_be_cut = escaping.is_truncated(text) or bool(IN_FILE.search(text))
+    return may_be_cut and escaping.escapes_fully_here(host)
 
 
 def read_text(host: Host, path: str) -> str:
@@ -148,6 +189,9 @@ def parse(
     is_applied: bool = False,
     find_definition: FindDefinition | None = None,
     find_disks: FindDisks | None = None,
+    read_secret: ReadFile | None = None,
+    read_probe: ReadFile | None = None,
+    find_kept: FindKept | None = None,
 ) -> ClusterDescription:
     """Parse a cluster.yaml; error messages call it ``source``. Raises DescriptionError.
 
@@ -156,12 +200,24 @@ def parse(
     libyaml reads in a tenth of the time. That, and any that ``is_applied``, is not held to the rules that came after
     its release. With ``find_definition``, sizes and disks of guests
     that are left out come from their definitions, and others are refused. With ``find_disks``, which is given
-    the cluster's name, the disks of DRBD pools join the DRBD resources.
+    the cluster's name, the disks of DRBD pools join the DRBD resources. With ``find_kept``, hidden values are those
+    that the cluster has.
     """
+    make_reader = functools.partial(
+        Reader, keeps_all=keeps_all, is_applied=is_applied or was_parsed, read_secret=read_secret, read_probe=read_probe
+    )
 
     def read_nodes(root: yaml.Node | None) -> ClusterDescription:
-        reader = Reader(keeps_all=keeps_all, is_applied=is_applied or was_parsed)
-        return _read_nodes(root, source, reader, find_definition, find_disks, needs_secrets=needs_secrets)
+        if root is None:
+            names = ", ".join(field.name for field in CLUSTER if field.required)
+            raise text_error(source, f"empty (expected at least the fields {names})")
+        reader = make_reader()
+        values = reader.group(root, CLUSTER, "")
+        refuses_hidden = needs_secrets and not (find_kept and reader.mistakes)
+        if find_kept and not reader.mistakes and reader.list_hidden():
+            reader = make_reader(kept=find_kept(values))
+            values = reader.group(root, CLUSTER, "")
+        return _complete_values(values, source, reader, find_definition, find_disks, needs_secrets=refuses_hidden)
 
     return parse_yaml(text, source, read_nodes, was_parsed=was_parsed)
 
@@ -195,8 +251,8 @@ def _compose_quickly(text: str) -> yaml.Node | None:
         return None
 
 
-def _read_nodes(
-    root: yaml.Node | None,
+def _complete_values(
+    values: dict[str, Any],
     source: str,
     reader: Reader,
     find_definition: FindDefinition | None,
@@ -204,10 +260,6 @@ def _read_nodes(
     *,
     needs_secrets: bool,
 ) -> ClusterDescription:
-    if root is None:
-        names = ", ".join(field.name for field in CLUSTER if field.required)
-        raise text_error(source, f"empty (expected at least the fields {names})")
-    values = reader.group(root, CLUSTER, "")
     disks = []
     if find_disks is not None and values.get("cluster") and values.get("pools"):
         disks = list(find_disks(values["cluster"]))

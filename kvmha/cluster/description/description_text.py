@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 import json
+import operator
 import re
 from collections.abc import Mapping
 from typing import Any
@@ -10,15 +12,14 @@ from typing import Any
 import yaml
 
 from kvmha.cluster.description import yaml_editor
-from kvmha.cluster.description.fields import CLUSTER
-from kvmha.cluster.description.yaml_reader import Reader
+from kvmha.cluster.description.fields import CLUSTER, ClusterDescription
+from kvmha.cluster.description.yaml_reader import APPLIED, FILE, Reader, Unwritten
 from kvmha.policy.cluster.secret_names import HIDDEN, has_secret_address, hide_addresses, hide_logins, is_secret
 
 COMMENTED_WORD = re.compile(r"\w+://(?=\S*@)|([\w-]+)[\"']?[ \t]*([:=]?)[ \t]*")
 """The beginning of a URL with a login, or a word that may name a secret."""
 
-WEB_ADDRESS = re.compile(r'(?<=")https?://(?:\\.|[^"\\])*|https?://[^\s,}]*')
-"""A web address in YAML's form, without the quotes or the end of a group around it."""
+NAMING_GUESTS = ("apart_from", "never_with", "after")
 
 LINE_BREAKS = "\r\n\x85\u2028\u2029"
 
@@ -35,7 +36,8 @@ def hide_secrets(text: str, *, hides_probes: bool = False) -> str:
     """
     reader = Reader(keeps_all=True, is_applied=True)
     reader.group(yaml.compose(text, Loader=yaml.SafeLoader), CLUSTER, "")
-    secrets = {(node.start_mark.index, node.end_mark.index) for node in reader.secrets.values()}
+    written = (node for node in reader.secrets.values() if not isinstance(node, Unwritten))
+    secrets = {(node.start_mark.index, node.end_mark.index) for node in written}
     probe_ends = {node.end_mark.index for node in reader.probes if hides_probes and has_secret_address(node.value)}
     parts = []
     end = 0
@@ -61,6 +63,26 @@ def hide_secrets(text: str, *, hides_probes: bool = False) -> str:
         line = token.end_mark.line
         secret_line = line if is_hidden else secret_line
     return "".join((*parts, _hide_in_comments(text[end:], is_hidden=line == secret_line)))
+
+
+def with_probes(text: str, described: ClusterDescription) -> str:
+    """Return the text of a description with the whole of each probe that is hidden there, or stands in a file."""
+    values = yaml_editor.read_values(text)
+    probes: dict[tuple[str | int, ...], str] = {
+        ("guests", number, "service", "probe"): guest.service.probe
+        for number, guest in enumerate(described.guests)
+        if guest.service
+    }
+    if described.site:
+        probes |= {("site", "services", name): probe for name, probe in described.site.services.items()}
+    for place, probe in probes.items():
+        written = functools.reduce(operator.getitem, place, values)
+        if isinstance(written, dict):
+            path = json.dumps(written[FILE], ensure_ascii=False)
+            text = yaml_editor.set_value(text, place, f"{{{FILE}: {path}, {APPLIED}: {json.dumps(probe)}}}")
+        elif written != probe:
+            text = yaml_editor.set_value(text, place, json.dumps(probe))
+    return text
 
 
 def _hide_in_comments(text: str, *, is_hidden: bool) -> str:
@@ -99,18 +121,13 @@ def format_guest(name: str, fields: Mapping[str, str]) -> str:
     return f"{{{', '.join((f'name: {name}', *pairs))}}}"
 
 
-def hide_in_fields(fields: Mapping[str, str]) -> dict[str, str]:
-    """Return fields of a guest, in YAML's form, with only the hosts of their web addresses."""
-    return {place: WEB_ADDRESS.sub(lambda url: hide_addresses(url[0]), value) for place, value in fields.items()}
-
-
 def set_guest_fields(text: str, name: str, fields: Mapping[str, str], sizes: Mapping[str, str]) -> str:
     """Return the text of a valid cluster.yaml with these fields of a guest, which is added if it is not described.
 
     ``sizes`` are fields that follow from its definition: they are changed only where they stand. A field with an
     empty value is removed.
     """
-    described = _read_guests(text)
+    described = read_guests(text)
     if name in described:
         number = list(described).index(name)
         standing = {field: size for field, size in sizes.items() if described[name].get(field, size) != size}
@@ -119,24 +136,32 @@ def set_guest_fields(text: str, name: str, fields: Mapping[str, str], sizes: Map
             path: list[str | int] = ["guests", number, *place.split(".")]
             text = yaml_editor.set_value(text, path, value) if value else yaml_editor.remove_field(text, path)
         return text
+    return add_guests(text, {name: fields})
+
+
+def add_guests(text: str, added: Mapping[str, Mapping[str, str]]) -> str:
+    """Return the text of a valid cluster.yaml with more guests, by their names and fields, before the others."""
+    entries = [format_guest(name, fields) for name, fields in added.items()]
+    if not entries:
+        return text
     guests = yaml_editor.find_node(text, ("guests",))
-    entry = format_guest(name, fields)
     if guests is None:
-        return f"{text.rstrip()}\nguests:\n  - {entry}\n"
-    if not described:
-        return yaml_editor.set_value(text, ("guests",), f"[{entry}]")
+        return f"{text.rstrip()}\nguests:\n" + "".join(f"  - {entry}\n" for entry in entries)
+    if not isinstance(guests, yaml.SequenceNode) or not guests.value:
+        return yaml_editor.set_value(text, ("guests",), f"[{', '.join(entries)}]")
     first = guests.value[0].start_mark.index
     if guests.flow_style:
-        return f"{text[:first]}{entry}, {text[first:]}"
+        return f"{text[:first]}{', '.join(entries)}, {text[first:]}"
     dash = text.rindex("-", 0, first)
-    return f"{text[:dash]}- {entry}\n{' ' * (dash - text.rindex(chr(10), 0, dash) - 1)}{text[dash:]}"
+    indent = " " * (dash - text.rindex("\n", 0, dash) - 1)
+    return text[:dash] + "".join(f"- {entry}\n{indent}" for entry in entries) + text[dash:]
 
 
 def remove_guest(text: str, name: str) -> str:
     """Return the text of a valid cluster.yaml without a guest, also in the lists of other guests."""
-    described = _read_guests(text)
+    described = read_guests(text)
     for number, guest in enumerate(described.values()):
-        for field in ("apart_from", "never_with", "after"):
+        for field in NAMING_GUESTS:
             if name in (guest.get(field) or ()):
                 others = ", ".join(other for other in guest[field] if other != name)
                 text = yaml_editor.set_value(text, ("guests", number, field), f"[{others}]")
@@ -162,10 +187,10 @@ def remove_guest(text: str, name: str) -> str:
 
 def rename_guest(text: str, old: str, new: str) -> str:
     """Return the text of a valid cluster.yaml with another name for a guest, wherever it is named."""
-    for number, (name, guest) in enumerate(_read_guests(text).items()):
+    for number, (name, guest) in enumerate(read_guests(text).items()):
         if name == old:
             text = yaml_editor.set_value(text, ("guests", number, "name"), new)
-        for field in ("apart_from", "never_with", "after"):
+        for field in NAMING_GUESTS:
             if old in (guest.get(field) or ()):
                 others = ", ".join(new if other == old else other for other in guest[field])
                 text = yaml_editor.set_value(text, ("guests", number, field), f"[{others}]")
@@ -175,18 +200,29 @@ def rename_guest(text: str, old: str, new: str) -> str:
     return text
 
 
-def list_lost_guests(before: str, after: str, wanted: set[str]) -> dict[str, dict[str, str]]:
-    """Return the guests that only the first text has, and with a wanted field; as ``set_guest_fields`` takes them."""
-    by_name = dict[str, dict[str, str]]()
-    described = _read_guests(after)
-    for number, (name, guest) in enumerate(_read_guests(before).items()):
-        if name in described or not wanted & guest.keys():
-            continue
-        nodes = {field: yaml_editor.find_node(before, ("guests", number, field)) for field in guest if field != "name"}
-        by_name[name] = {field: yaml_editor.format_node(node) for field, node in nodes.items() if node is not None}
-    return by_name
+def list_entries(text: str) -> dict[str, dict[str, str]]:
+    """Return the fields of each guest, as ``set_guest_fields`` takes them."""
+    guests = yaml_editor.list_fields(yaml.compose(text, Loader=yaml.SafeLoader)).get("guests")
+    entries = map(yaml_editor.list_fields, guests.value if isinstance(guests, yaml.SequenceNode) else ())
+    return {
+        entry["name"].value: {field: yaml_editor.format_node(node) for field, node in entry.items() if field != "name"}
+        for entry in entries
+    }
 
 
-def _read_guests(text: str) -> dict[str, dict[str, Any]]:
+def format_entries(text: str, name: str) -> list[str]:
+    """Return the whole entry of a guest, and those of all guests without which it is not valid."""
+    entries = list_entries(text)
+    described = read_guests(text)
+    names = [name] if name in entries else []
+    # It grows while it is read.
+    for each in names:
+        named = (other for field in NAMING_GUESTS for other in described[each].get(field) or ())
+        names += [other for other in dict.fromkeys(named) if other not in names]
+    return [format_guest(each, entries[each]) for each in names]
+
+
+def read_guests(text: str) -> dict[str, dict[str, Any]]:
+    """Return the guests of a valid cluster.yaml by name, with their values as text."""
     guests = yaml_editor.read_values(text).get("guests")
     return {guest["name"]: guest for guest in guests} if isinstance(guests, list) else {}

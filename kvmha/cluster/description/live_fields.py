@@ -5,7 +5,9 @@ Each is read as Pacemaker means it: with templates and defaults, and a score in 
 
 from __future__ import annotations
 
+from kvmha.cluster.description.configuration.resources import UNLOCKED_FIRST
 from kvmha.cluster.description.configuration.settings import APART
+from kvmha.policy.guests.start_checks import NFS_LEASE_S
 from kvmha.record import Record
 from kvmha.tools.pacemaker.cib import Cib, Resource, guest_order, is_true
 from kvmha.tools.pacemaker.cib.configuration_items import is_same_value
@@ -47,6 +49,17 @@ def read_fields(live: Cib, resource: Resource) -> LiveFields:
         memory=_parse_number(resource.utilization.get("hv_memory", "")),
         vcpu=_parse_number(resource.utilization.get("cpu", "")),
     )
+
+
+def infer_lock_time(live: Cib, name: str, disks: tuple[str, ...], after: tuple[str, ...]) -> int | None:
+    """Return a lock_time that keeps a guest's place in the order of starts; None where the default does."""
+    places = {each.id for order in live.orders for each in order.sets if name in each.resources}
+    if not disks and f"{UNLOCKED_FIRST}-1" in places:
+        return 0
+    # A guest also starts late if it comes after one that does.
+    if disks and not after and f"{UNLOCKED_FIRST}-2" in places:
+        return NFS_LEASE_S
+    return None
 
 
 def list_scored_nodes(live: Cib, resource: str, score: int | str) -> tuple[str, ...]:

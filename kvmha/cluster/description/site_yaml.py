@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+
 import yaml
 
 from kvmha.cluster.description import cluster_yaml, parsers, site_validation
@@ -31,7 +33,7 @@ def read(host: Host, path: str = SITE_YAML.path) -> MachineDescription:
     """Read the file. Raises DescriptionError, and UserError if it cannot be read."""
 
     def read_nodes(root: yaml.Node | None) -> MachineDescription:
-        reader = Reader(keeps_all=True)
+        reader = Reader(keeps_all=True, read_probe=functools.partial(cluster_yaml.read_value, host, path))
         if root is None:
             raise cluster_yaml.text_error(path, "empty (expected the fields name, backup and site)")
         values = reader.group(root, FIELDS, "")

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from kvmha.cluster.description import cluster_yaml, description_text
+from kvmha.cluster.description import cluster_yaml, description_text, guest_entries
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
 from kvmha.policy.cluster.secret_names import HIDDEN, has_secret_address, is_secret
@@ -28,7 +28,7 @@ SOURCE = "the description applied last"
 """What messages call it."""
 
 
-NAMING_OTHERS = ("prefers", "nodes", "apart_from", "never_with")
+NAMING_OTHERS = ("prefers", "nodes", *description_text.NAMING_GUESTS)
 
 
 def read(live: cib.Cib) -> ClusterDescription | None:
@@ -41,6 +41,26 @@ def read_text(live: cib.Cib) -> str | None:
     """Return the description as it was written; None if nothing was applied yet. Raises UserError if it is damaged."""
     packed = own_properties.read(live, DESCRIPTION).get(DESCRIPTION.place)
     return None if packed is None else DESCRIPTION.parse(packed, lambda content: str(content["text"]), subject=SOURCE)
+
+
+def read_current(live: cib.Cib) -> str | None:
+    """Return that text with what kvmha's commands have changed and not written into it. Raises UserError."""
+    text = read_text(live)
+    if text is None:
+        return None
+    try:
+        current = guest_entries.update(text, live)
+    except UserError:
+        return text
+    return current if current == text or _is_valid(current) else text
+
+
+def _is_valid(text: str) -> bool:
+    try:
+        cluster_yaml.parse(text, SOURCE, keeps_all=True, was_parsed=True)
+    except UserError:
+        return False
+    return True
 
 
 def write(root: Element, text: str) -> None:
@@ -64,20 +84,44 @@ def _list_marks(text: str) -> list[str]:
 
 
 def replace(root: Element, text: str) -> None:
-    """Write such a text; a guest that it lacks and the cluster keeps does not lose its service and its backups' fields.
+    """Write such a text, with the entries of the guests that it lacks and the cluster keeps.
 
-    Only the description has those. The rest of its entry comes along, without nodes and guests that are not described.
+    Those that kvmha's commands have removed or renamed, and that apply has not created again, stay away.
     """
     live = cib.read_records(root)
     try:
-        before = read_text(live)
+        before = read_current(live)
     except UserError:
         before = None
+    if before is None:
+        write(root, text)
+        return
+    earlier = description_text.list_entries(before)
+    described = description_text.read_guests(text)
+    others = {name: fields for name, fields in earlier.items() if name not in described}
+    whole = description_text.add_guests(text, others)
+    gone = {name for name in earlier.keys() ^ described.keys() if live.resource(name) is None}
+    for name in sorted(earlier.keys() & described.keys()):
+        fields = (
+            field for field in description_text.NAMING_GUESTS if gone.intersection(described[name].get(field, ()))
+        )
+        if lists := {field: earlier[name].get(field, "") for field in fields}:
+            whole = description_text.set_guest_fields(whole, name, lists, {})
+    for name in sorted(gone):
+        whole = description_text.remove_guest(whole, name)
+    if _is_valid(whole):
+        write(root, whole)
+        return
+    # Such as for a node that has left.
     write(root, text)
-    lost = description_text.list_lost_guests(before, text, {"service", "backup"}) if before else {}
-    for name, fields in lost.items():
-        if live.resource(name) is not None and set_guest_fields(root, name, fields, {}):
-            set_guest_fields(root, name, {key: fields[key] for key in fields if key not in NAMING_OTHERS}, {})
+    for name, entry in others.items():
+        if name not in gone and set_guest_fields(root, name, entry, {}):
+            set_guest_fields(root, name, {key: entry[key] for key in entry if key not in NAMING_OTHERS}, {})
+
+
+def bring_up_to_date(root: Element) -> None:
+    """Store the text of ``read_current``."""
+    _edit(root, lambda text: guest_entries.update(text, cib.read_records(root)))
 
 
 def set_guest_fields(root: Element, name: str, fields: Mapping[str, str], sizes: Mapping[str, str]) -> str:

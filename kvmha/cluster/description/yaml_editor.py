@@ -44,7 +44,7 @@ def format_node(node: yaml.Node) -> str:
     if isinstance(node, yaml.SequenceNode):
         return f"[{', '.join(map(format_node, node.value))}]"
     if isinstance(node, yaml.MappingNode):
-        return f"{{{', '.join(f'{name}: {format_node(value)}' for name, value in _fields(node).items())}}}"
+        return f"{{{', '.join(f'{name}: {format_node(value)}' for name, value in list_fields(node).items())}}}"
     text: str = node.value
     if node.tag == NULL:
         return text
@@ -70,11 +70,11 @@ def remove_field(text: str, place: Place) -> str:
     way = _walk(yaml.compose(text, Loader=_Loader), place[:-1])
     group = way[-1]
     name = str(place[-1])
-    if len(way) < len(place) or name not in _fields(group):
+    if len(way) < len(place) or name not in list_fields(group):
         return text
     keys = [key for key, _value in group.value]
     if group.flow_style or len(keys) == 1 or any(key.tag == MERGE for key in keys):
-        pairs = (f"{key}: {format_node(value)}" for key, value in _fields(group).items() if key != name)
+        pairs = (f"{key}: {format_node(value)}" for key, value in list_fields(group).items() if key != name)
         return f"{text[: group.start_mark.index]}{{{', '.join(pairs)}}}{text[find_end(group) :]}"
     number = [key.value for key in keys].index(name)
     if number == 0:
@@ -97,7 +97,7 @@ def unshare(text: str, place: Place) -> str:
             text = text[: alias.start_mark.index] + format_node(alias) + text[alias.end_mark.index :]
         if aliases:
             continue
-        merged = _fields(way[-1]).get(str(rest[0])) if len(rest) > 1 else None
+        merged = list_fields(way[-1]).get(str(rest[0])) if len(rest) > 1 else None
         if merged is None:
             return text
         # The group comes by <<, and only one of its fields is to change.
@@ -148,13 +148,13 @@ def _descendants(node: yaml.Node) -> Iterator[yaml.Node]:
                 yield from _descendants(inner)
 
 
-def _fields(node: yaml.Node) -> dict[str, yaml.Node]:
+def list_fields(node: yaml.Node) -> dict[str, yaml.Node]:
     """Return the fields of a group: its own, and those that << brings."""
     node = node.value if isinstance(node, Alias) else node
     if isinstance(node, yaml.SequenceNode):
-        return {name: value for group in node.value[::-1] for name, value in _fields(group).items()}
+        return {name: value for group in node.value[::-1] for name, value in list_fields(group).items()}
     pairs = node.value if isinstance(node, yaml.MappingNode) else ()
-    merged = {name: inner for key, value in pairs if key.tag == MERGE for name, inner in _fields(value).items()}
+    merged = {name: inner for key, value in pairs if key.tag == MERGE for name, inner in list_fields(value).items()}
     return {**merged, **{_to_values(key): value for key, value in pairs if key.tag != MERGE}}
 
 
@@ -164,5 +164,5 @@ def _to_values(node: yaml.Node) -> Any:
     if isinstance(node, yaml.SequenceNode):
         return [_to_values(item) for item in node.value]
     if isinstance(node, yaml.MappingNode):
-        return {name: _to_values(value) for name, value in _fields(node).items()}
+        return {name: _to_values(value) for name, value in list_fields(node).items()}
     return node.value

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 import yaml
@@ -47,6 +47,23 @@ MOST_VALUES = 200_000
 
 PROBE_FIELDS = ("probe", "services")
 """The fields with the addresses of guests' services."""
+
+RECIPIENTS = "recipients"
+
+
+FILE = "file"
+APPLIED = "applied"
+"""The fields of a value that stands in a file. The cluster's copy has the second for a probe, which it needs whole."""
+
+ReadFile = Callable[[str], str]
+"""Returns the value in a file, by its path as it is written. Raises ValueError, whose message does not show that."""
+
+
+class Unwritten(yaml.ScalarNode):  # type: ignore[misc]
+    """A value that the text does not have, at the place of what stands for it."""
+
+    def __init__(self, value: str, written: yaml.Node) -> None:
+        super().__init__("tag:yaml.org,2002:str", value, written.start_mark, written.end_mark)
 
 
 class TooManyValues(Exception):
@@ -134,9 +151,20 @@ class Reader:
     A field that is not valid is absent from the returned dicts, so that validation across fields can go on with the
     rest. Unless ``keeps_all``, text that an older Pacemaker would cut off is not valid either. A text that
     ``is_applied`` is not held to rules that came later.
+
+    Each secret may be written as ``{file: PATH}``. It is hidden unless there is ``read_secret``, or for a probe
+    ``read_probe``. ``kept`` has, by place, the values that hidden ones stand for.
     """
 
-    def __init__(self, *, keeps_all: bool = False, is_applied: bool = False) -> None:
+    def __init__(
+        self,
+        *,
+        keeps_all: bool = False,
+        is_applied: bool = False,
+        read_secret: ReadFile | None = None,
+        read_probe: ReadFile | None = None,
+        kept: Mapping[str, str] = {},
+    ) -> None:
         self.mistakes: list[Problem] = []
         self.secrets: dict[str, yaml.ScalarNode] = {}
         """The secret options that were read, by place."""
@@ -145,6 +173,9 @@ class Reader:
         self.probes: list[yaml.ScalarNode] = []
         """Those of them whose path may have a token."""
         self._keeps_all = keeps_all
+        self._read_secret_file = read_secret
+        self._read_probe_file = read_probe
+        self._kept = kept
         self.is_applied = is_applied
         self._lines: dict[str, int] = {}
         self._single_groups: list[str] = []
@@ -164,11 +195,14 @@ class Reader:
         for place, message in errors:
             self.report(place, message)
 
+    def list_hidden(self) -> list[str]:
+        """Return the places of the values that were copied from where kvmha had hidden them."""
+        return [place for place, node in {**self.secrets, **self.addresses}.items() if is_hidden(node.value)]
+
     def report_hidden(self) -> None:
-        """Add a mistake for each value that was copied from where kvmha had hidden it."""
-        for place, node in {**self.secrets, **self.addresses}.items():
-            if is_hidden(node.value):
-                self.report(place, f"{HIDDEN} stands for a hidden password (write the real value)")
+        """Add a mistake for each such value."""
+        for place in self.list_hidden():
+            self.report(place, f"{HIDDEN} stands for a hidden password (write the real value)")
 
     def is_given(self, place: str) -> bool:
         """Tell whether the text has an optional field."""
@@ -248,7 +282,7 @@ class Reader:
     def _read_field(self, node: yaml.Node, field: Field, place: str) -> Any:
         """Return one field's value. Raises ValueError if it is not valid as a whole."""
         if field.is_secret:
-            return self._read_secret(node, field, place)
+            return self._read_secret(self._resolve(node, field, place, is_named_secret=True), field, place)
         if field.may_be_none and isinstance(node, yaml.ScalarNode):
             if node.value != "none":
                 raise ValueError(_describe_node(node))
@@ -260,6 +294,7 @@ class Reader:
                 raise ValueError("empty")
             return values
         if field.shape == "value":
+            node = self._resolve(node, field, place) if field.name in PROBE_FIELDS else node
             value = self._read_value(node, field)
             self._note_address(node, field, place)
             return value
@@ -279,6 +314,24 @@ class Reader:
         if field.shape == "records":
             return tuple(self.group(item, field.inner, f"{place}[{n}]") for n, item in enumerate(node.value))
         return self._read_values(node, field, place)
+
+    def _resolve(self, node: yaml.Node, field: Field, place: str, *, is_named_secret: bool = False) -> yaml.Node:
+        """Return the value that a file has, or that a hidden one stands for; else the node. Raises ValueError."""
+        kept = self._kept.get(place)
+        if kept and node.value in (HIDDEN, hide_addresses(kept)):
+            return Unwritten(kept, node)
+        pairs = node.value if isinstance(node, yaml.MappingNode) else ()
+        inner = {key.value: value for key, value in pairs if isinstance(key, yaml.ScalarNode)}
+        if inner.keys() - {APPLIED} != {FILE}:
+            return node
+        path = _typed_text(inner[FILE])
+        read = self._read_probe_file if field.name in PROBE_FIELDS else self._read_secret_file
+        if read is None:
+            return inner.get(APPLIED) or Unwritten(HIDDEN, node)
+        value = read(path)
+        if not is_named_secret and not has_secret_address(value):
+            raise ValueError(f"{path}: only passwords, keys and URLs with a path can stand in a file")
+        return Unwritten(value, node)
 
     def _read_secret(self, node: yaml.Node, field: Field, place: str) -> Any:
         if node.tag.startswith("!"):
@@ -304,26 +357,27 @@ class Reader:
         try:
             value = field.parse(text)
         except ValueError:
-            shown = hide_addresses(text) if field.name in PROBE_FIELDS else hide_logins(text)
+            shown = hide_addresses(text) if field.name in (*PROBE_FIELDS, RECIPIENTS) else hide_logins(text)
             raise ValueError(f'not valid: "{_shorten(shown)}"') from None
         if not (field.free or self._keeps_all) and hide_logins(text) != text:
             raise ValueError(f'has a password: "{_shorten(hide_logins(text))}"')
         if self._is_cut(text):
-            raise ValueError(f'"{_shorten(text)}" {escaping.REASON}')
+            raise ValueError(f'"{_shorten(hide_addresses(text))}" {escaping.REASON}')
         return value
 
     def _is_cut(self, text: str) -> bool:
-        return not self._keeps_all and escaping.is_truncated(text)
+        return not self._keeps_all and escaping.is_truncated(text) and text not in self._kept.values()
 
     def _read_values(self, node: yaml.SequenceNode, field: Field, place: str) -> tuple[Any, ...]:
         """Return a list's values, with None for each that is not valid."""
         values: list[Any] = []
-        for number, item in enumerate(node.value):
+        for number, written in enumerate(node.value):
             inside = f"{place}[{number}]"
-            self._visit(item, inside)
+            self._visit(written, inside)
             try:
+                item = self._resolve(written, field, inside) if field.name == RECIPIENTS else written
                 values.append(self._read_value(item, field))
-                if field.name == "recipients" and (has_secret_address(values[-1]) or values[-1] == HIDDEN):
+                if field.name == RECIPIENTS and (has_secret_address(values[-1]) or values[-1] == HIDDEN):
                     self.secrets[inside] = item
             except ValueError as error:
                 self.report(inside, f"{error} (expected {field.expects})")
@@ -338,8 +392,13 @@ class Reader:
             raise ValueError("a list" if isinstance(node, yaml.SequenceNode) else "one value")
         options: dict[str, str] = {}
         last = ""
-        for name, value in self._fields_in(node, place).items():
+        for name, written in self._fields_in(node, place).items():
             inside = _join(place, name)
+            try:
+                value = self._resolve(written, field, inside, is_named_secret=field.key is None and is_secret(name))
+            except ValueError as unread:
+                self.report(inside, str(unread))
+                continue
             taken = dict(field.taken).get(name)
             is_rest = is_secret(last) and value.tag == NULL and value.start_mark.index == value.end_mark.index
             if is_rest:

@@ -19,12 +19,12 @@ from kvmha.actions.admission import (
 from kvmha.actions.admission.author import find_author
 from kvmha.actions.command_frame.frame import operate
 from kvmha.cluster import check, facts
-from kvmha.cluster.description import cluster_yaml, pool_resources
+from kvmha.cluster.description import cluster_yaml, description_text, pool_resources
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import stopped_resources
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import ObjectionsError, UserError
-from kvmha.features.apply import apply_plan, apply_steps, drbd_ties, host_files, lost_guests
+from kvmha.features.apply import apply_plan, apply_steps, drbd_ties, host_files, kept_secrets, lost_guests
 from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
 from kvmha.features.apply.apply_steps import ApplyOptions
 from kvmha.features.apply.described_definitions import read_definitions
@@ -90,7 +90,8 @@ def plan_description(host: Host, path: str, overwrite: Iterable[str]) -> tuple[W
 def read_wanted(host: Host, path: str) -> WantedCluster:
     """Return what the cluster.yaml at a path asks for. Raises UserError, CommandError."""
     text = cluster_yaml.read_text(host, path)
-    described = cluster_yaml.parse_complete(host, text, path)
+    described = cluster_yaml.parse_complete(host, text, path, find_kept=functools.partial(kept_secrets.find_kept, host))
+    text = description_text.with_probes(text, described)
     definitions = read_definitions(host, described, path, find_author(host))
     live = apply_plan.read_live_cib(host) if described.guests else None
     still_open = set[str]()

@@ -9,7 +9,7 @@ from kvmha.cluster.description import primary_role, render
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.features.apply import corosync_items, drbd_ties, start_orders
+from kvmha.features.apply import command_changes, corosync_items, drbd_ties
 from kvmha.features.apply.parameter_meaning import is_same_parameter
 from kvmha.features.apply.stored_settings import find_differences
 from kvmha.host import CommandError, Host
@@ -81,7 +81,7 @@ class WantedCluster(Record):
 
     def beside_other_guests(self, live: Cib, comparison: Comparison) -> Document:
         """Return the configuration for a cluster that keeps guests which are not described."""
-        return start_orders.with_other_guests(self.document, self.description, live, comparison)
+        return command_changes.complete(self.document, self.description, live, comparison)[0]
 
 
 class ApplyPlan(Record):
@@ -157,8 +157,12 @@ def compare(host: Host, wanted: WantedCluster, live: cib.Cib, overwrite: Collect
     )
     # The first comparison tells which guests stay.
     comparison = compare_with(wanted.cib())
-    complete = wanted.beside_other_guests(live, comparison)
-    return comparison if complete is wanted.document else compare_with(complete.records)
+    complete, staying = command_changes.complete(wanted.document, wanted.description, live, comparison)
+    if complete is wanted.document and not comparison.by_hand():
+        return comparison
+    items = command_changes.list_written(live)
+    written = None if items is None else differences.Written(items=items, staying=staying)
+    return compare_with(complete.records, written=written)
 
 
 def make_plan(
@@ -286,6 +290,8 @@ def apply_differences(
     kept_stopped.cancel_removal(root, (item.id for item in comparison.wanted))
     definition_changes.write(root, wanted.definitions, chosen, applied_digests.read(live))
     drbd_ties.write(root, wanted.description, wanted.still_open)
+    if not comparison.to_do():
+        command_changes.add_device_order(root, wanted.description)
     digests = differences.digests_after(comparison, live, {difference.item.id for difference in chosen})
     if digests != applied_digests.read(live):
         applied_digests.write(root, digests)

@@ -15,7 +15,7 @@ from kvmha.cluster.description import cluster_yaml, stored_description
 from kvmha.cluster.description.configuration.fence_devices import SBD_DEVICE
 from kvmha.cluster.state import stopped_resources
 from kvmha.cluster.state.live import LiveCluster
-from kvmha.features.apply import apply_plan, corosync_items, fence_trial, new_cluster
+from kvmha.features.apply import apply_plan, corosync_items, difference_lines, fence_trial, new_cluster
 from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
 from kvmha.host import CommandError, Host
 from kvmha.record import Record
@@ -228,7 +228,7 @@ class ApplyRun:
         chosen = choose(self._compare())
         if not chosen:
             return
-        self._options.progress(f"{title}: {', '.join(difference.item.title for difference in chosen)}")
+        self._options.progress(f"{title}: {', '.join(difference_lines.list_subjects(chosen))}")
         self._write(edit or self._editor(choose))
         self._wait_until_idle()
 
@@ -300,6 +300,6 @@ def why_refused(plan: ApplyPlan, *, allows_restart: bool) -> str | None:
         )
         return f"{effects} (--allow-restart does not permit that)"
     if plan.disturbed and not allows_restart:
-        effects = ", ".join(f"{change.action} {change.subject} ({change.reason})" for change in plan.disturbed)
+        effects = ", ".join(map(difference_lines.format_effect, plan.disturbed))
         return f"it would {effects} (--allow-restart permits that)"
     return None

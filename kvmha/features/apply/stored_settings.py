@@ -15,6 +15,9 @@ from kvmha.tools.pacemaker.cib.difference import CHANGE, MAKE, REMOVE, Differenc
 
 NODE_OFFERS = ("networks", "devices", "storage", "cpu")
 
+GUEST_FIELDS = ("recovery_limit", "boot_time", "dirty_rate")
+"""Those that only predictions may use."""
+
 
 def find_differences(wanted: ClusterDescription, live: Cib) -> tuple[Difference, ...]:
     """Return how the settings differ from those that the cluster keeps: those of backups, and the others."""
@@ -59,7 +62,7 @@ def _list_backup_fields(description: ClusterDescription) -> dict[str, str]:
     sections: dict[str, Any] = {"backup": description.backup, "snapshots": description.snapshots}
     sections["site"] = description.site
     sections.update({f"guests.{guest.name}.backup": guest.backup for guest in description.guests})
-    return dict(_flatten(plain(sections), ""))
+    return dict(flatten(plain(sections), ""))
 
 
 def _list_other_fields(description: ClusterDescription) -> dict[str, str]:
@@ -81,14 +84,15 @@ def _list_other_fields(description: ClusterDescription) -> dict[str, str]:
             offered = getattr(node, field)
             sections[f"nodes.{node.name}.{field}"] = "none" if offered == () else offered
     for guest in description.guests:
-        sections[f"guests.{guest.name}.recovery_limit"] = guest.recovery_limit
-    return dict(_flatten(plain(sections), ""))
+        sections |= {f"guests.{guest.name}.{field}": getattr(guest, field) for field in GUEST_FIELDS}
+    return dict(flatten(plain(sections), ""))
 
 
-def _flatten(values: dict[str, Any], place: str) -> Iterator[tuple[str, str]]:
+def flatten(values: dict[str, Any], place: str) -> Iterator[tuple[str, str]]:
+    """Yield each value that is given, as text, with its place."""
     for name, value in values.items():
         if isinstance(value, dict):
-            yield from _flatten(value, f"{place}{name}.")
+            yield from flatten(value, f"{place}{name}.")
         elif value not in (None, []):
             text = ("no", "yes")[value] if isinstance(value, bool) else value
             yield f"{place}{name}", ", ".join(text) if isinstance(text, list) else str(text)

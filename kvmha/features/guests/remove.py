@@ -161,7 +161,6 @@ def _remove_from_configuration(
     own_properties.put(root, ANSWERED, name, "")
     _keep_drbd_exclusions(root, name)
     constraints = resource_change.remove_resource(root, name)
-    resource_change.follow_start_orders(root, live, name)
     stored_description.remove_guest(root, name)
     return constraints
 

@@ -14,7 +14,7 @@ from typing import Protocol
 
 from kvmha.actions.admission import definition, node_objections, safety
 from kvmha.actions.command_frame import unfinished
-from kvmha.actions.guest_config import renamed_definition, resource_change
+from kvmha.actions.guest_config import renamed_definition
 from kvmha.actions.guest_config.change import find_guest, make_revision, read_definitions
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
 from kvmha.cluster.description import stored_description
@@ -200,7 +200,6 @@ def _edit(root: Element, *, store: GuestStore, old: str, new: str, at: float) ->
     stored = read_definitions(root)
     move_constraint.remove(root, old)
     resource_name.rename(root, old, new)
-    resource_change.follow_start_orders(root, live, old)
     if params.get("definition") and params.get("domain") == old and old in stored:
         if new in stored or any(other.params.get("domain") == new for other in live.primitives()):
             raise UserError(about(old, f"the cluster has a domain {new} already (choose another name)"))

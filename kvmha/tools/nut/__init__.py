@@ -42,10 +42,24 @@ def query_state(host: Host, ups: str, timeout: float = TIMEOUT_S) -> UpsState | 
         return None
 
 
+def _list_feeding(text: str) -> list[list[str]]:
+    """Return the words of each line MONITOR whose UPS feeds this host."""
+    lines = [words for words in map(str.split, text.splitlines()) if words[:1] == ["MONITOR"] and len(words) > 5]
+    return [words for words in lines if words[2] != "0"]
+
+
+def read_password(host: Host) -> str:
+    """Return the password with which this host's upsmon logs in; empty if that is not known."""
+    for folder in FOLDERS:
+        with contextlib.suppress(OSError, ValueError):
+            (words,) = _list_feeding(host.read(f"{folder}/upsmon.conf"))
+            return words[4]
+    return ""
+
+
 def parse_monitored(text: str) -> tuple[str, bool]:
     """Return the UPS of an upsmon.conf, and whether this host is its primary; no name unless exactly one feeds it."""
-    lines = [words for words in map(str.split, text.splitlines()) if words[:1] == ["MONITOR"] and len(words) > 5]
-    feeding = [words for words in lines if words[2] != "0"]
+    feeding = _list_feeding(text)
     if len(feeding) != 1:
         return "", False
     return feeding[0][1].strip('"'), feeding[0][-1] in ("primary", "master")

@@ -15,8 +15,10 @@ from kvmha.policy.cluster.holds import REPLICA_BANS
 from kvmha.policy.cluster.secret_names import is_secret
 from kvmha.policy.networks.network_links import normalize_address
 from kvmha.policy.placement import node_attributes
+from kvmha.policy.protection.node_points import RESTART_MARK
 from kvmha.record import Record
-from kvmha.tools.pacemaker.cib import holds
+from kvmha.tools.pacemaker.agent_names import ADDRESS_AGENT, GUEST_AGENT
+from kvmha.tools.pacemaker.cib import deferred_moves, history_marks, holds
 from kvmha.tools.pacemaker.cib import records as cib
 from kvmha.tools.pacemaker.cib.kept_stopped import LAST_BACKUP, SNAPSHOT
 from kvmha.tools.pacemaker.cib.target_role import LEAVING
@@ -54,6 +56,8 @@ class Item(Record):
     parent: str = ""
     refers: tuple[str, ...] = ()
     """Other items that it cannot exist without."""
+    is_passing: bool = False
+    """It is a hold, which kvmha sets and ends."""
 
 
 def items(configuration: cib.Cib) -> dict[str, Item]:
@@ -104,6 +108,8 @@ def is_same_value(field: str, first: str, second: str) -> bool:
     if first == second:
         return True
     name = field.rpartition(".")[2]
+    if field == "sets":
+        return _sort_unordered(first) == _sort_unordered(second)
     if name in TIMEOUT_FIELDS or re.fullmatch(r"pcmk_\w+_timeout", name):
         return parse_timeout_ms(first) == parse_timeout_ms(second) is not None
     if name in TIME_FIELDS:
@@ -166,6 +172,12 @@ BOOLEAN_FIELDS = (
 )
 
 
+def _sort_unordered(sets: str) -> list[list[str]]:
+    """Return the words of each set; the sequence in one that is not sequential means nothing."""
+    groups = (text.split() for text in re.split(r"(?:^| )set ", sets))
+    return [sorted(words) if "sequential=false" in words else words for words in groups]
+
+
 def _parse_times(text: str) -> dict[str, int | None] | None:
     """Return milliseconds by node, as pcmk_delay_base may have them; None if Pacemaker cannot read one."""
     entries = re.split(r"[\s;]+", text.strip()) if ":" in text else [text]
@@ -180,14 +192,20 @@ def _normalise_score(text: str) -> str:
 
 
 def _properties(configuration: cib.Cib) -> dict[str, str]:
-    return {name: value for name, value in configuration.properties.items() if name not in SET_BY_CLUSTER}
+    passing = (RESTART_MARK, "maintenance-mode") if RESTART_MARK in configuration.properties else ()
+    return {name: value for name, value in configuration.properties.items() if name not in (*SET_BY_CLUSTER, *passing)}
 
 
 def _node_item(node: cib.Node) -> Item:
-    # kvmha's own notes about a node, such as trials of fence devices, are not configuration.
-    attributes = {name: value for name, value in node.attributes.items() if not name.startswith("kvmha-")}
+    # kvmha's own notes about a node, such as trials of fence devices, are not configuration. Nor is a drain.
+    attributes = {
+        name: value for name, value in node.attributes.items() if not name.startswith("kvmha-") and name != "standby"
+    }
     fields = {**_with_prefix("attributes", attributes), **_with_prefix("utilization", node.utilization)}
     return Item(id=f"node {node.name}", kind=NODE, title=f"node {node.name}", fields=fields)
+
+
+NOUNS = {GUEST_AGENT: "guest", ADDRESS_AGENT: "floating IP"}
 
 
 def _resource_item(resource: cib.Resource) -> Item:
@@ -203,15 +221,17 @@ def _resource_item(resource: cib.Resource) -> Item:
     }
     for key, op in operations_by_key(resource).items():
         own = {"interval": op.interval, "timeout": op.timeout, "on-fail": op.on_fail, "enabled": op.enabled}
-        fields.update({f"op {key}.{name}": value for name, value in {**own, **op.options}.items() if value})
+        options = {name: value for name, value in op.options.items() if not history_marks.is_mark(name)}
+        fields.update({f"op {key}.{name}": value for name, value in {**own, **options}.items() if value})
     for field, block in resource.conditional:
-        fields[f"{field}{WITH_RULE}{block.id}"] = f"{_format_rule(block.rule)}: {_format_pairs(block.values)}"
+        if not history_marks.is_mark(block.id):
+            fields[f"{field}{WITH_RULE}{block.id}"] = f"{_format_rule(block.rule)}: {_format_pairs(block.values)}"
     kind = FENCE_DEVICE if resource.is_fence_device else TEMPLATE if resource.kind == "template" else RESOURCE
-    title = f"fence device {resource.id}" if resource.is_fence_device else f"{resource.kind} {resource.id}"
+    noun = "fence device" if resource.is_fence_device else NOUNS.get(resource.agent, resource.kind)
     return Item(
         id=resource.id,
         kind=kind,
-        title=title,
+        title=f"{noun} {resource.id}",
         fields={name: value for name, value in fields.items() if value},
         parent=resource.parent,
         refers=(resource.template,) if resource.template else (),
@@ -226,7 +246,8 @@ def _lasting_meta(resource: cib.Resource) -> dict[str, str]:
     meta = resource.meta
     may_stop = LEAVING in meta or resource.agent.endswith(":VirtualDomain")
     passing = (LEAVING, LAST_BACKUP, SNAPSHOT, "target-role") if may_stop else ()
-    return {name: value for name, value in meta.items() if name not in passing}
+    deferred = (deferred_moves.MARK, "is-managed") if deferred_moves.MARK in meta else ()
+    return {name: value for name, value in meta.items() if name not in (*passing, *deferred)}
 
 
 WITH_RULE = " with rule "
@@ -264,9 +285,10 @@ def _location_item(constraint: cib.Location) -> Item:
     }
     subject = constraint.resource or constraint.pattern or _format_sets(constraint.sets)
     where = f"score {constraint.score} on {constraint.node}" if constraint.node else f"rule {fields['rules']}"
-    return _constraint_item(
+    item = _constraint_item(
         constraint.id, f"location of {subject}: {where}", fields, (constraint.resource, *_set_members(constraint.sets))
     )
+    return item.replace(is_passing=bool(holds.find_kind(constraint.id, constraint.resource, constraint.node)))
 
 
 def _colocation_item(constraint: cib.Colocation) -> Item:

@@ -67,6 +67,18 @@ def _digest(definition: StoredDefinition) -> str:
     return applied_digests.digest(_fingerprint(definition))
 
 
+def list_edited(live: cib.Cib) -> set[str]:
+    """Return the guests whose definition in the cluster is not one that was applied from a file. Raises UserError."""
+    stored = read(live)
+    digests = applied_digests.read(live)
+    domains = {each.id: each.params.get("domain", "") for each in live.primitives() if each.params.get("definition")}
+    return {
+        name
+        for name, domain in domains.items()
+        if domain in stored and digests.get(name, {}).get(FIELD) != _digest(stored[domain])
+    }
+
+
 def reword(root: Element, texts: Mapping[str, str]) -> None:
     """Give guests, by resource, definitions that mean the same: no new revisions, and no changes by hand."""
     live = cib.read_records(root)

@@ -3,21 +3,22 @@
 Three configurations count: the wanted one, the live one, and what was applied last (``applied_digests``).
 A live field that is as it was applied may follow the description. Any other was changed by hand: it is shown and kept,
 unless it is to be overwritten. If nothing was ever applied, everything live was made by hand, and what is missing has
-simply not been created yet.
+simply not been created yet. What kvmha's other commands have written since counts as applied.
 
-Invariant: what was made by hand is changed or removed only if it is named, or by ``all``.
+Invariant: what was made by hand is changed or removed only if it is named, or by ``all``. So is a guest that a command
+has added or removed, and a definition that one has changed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Final, Literal
 
 from kvmha.policy.cluster.secret_names import is_secret
 from kvmha.record import Record
 from kvmha.tools.pacemaker import cib
 from kvmha.tools.pacemaker.cib import applied_digests, definition_changes
-from kvmha.tools.pacemaker.cib.configuration_items import CONSTRAINT, LEVEL, TAG, Item, is_same_value, items
+from kvmha.tools.pacemaker.cib.configuration_items import CONSTRAINT, LEVEL, RESOURCE, TAG, Item, is_same_value, items
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 IsSameParameter = Callable[[str, str, "str | None", "str | None"], "bool | None"]
@@ -30,6 +31,27 @@ MAKE: Final = "make"
 CHANGE: Final = "change"
 REMOVE: Final = "remove"
 
+DEFINING = (definition_changes.FIELD, "params.definition", "params.config", "params.domain")
+"""The fields that say which definition a guest starts from. An older one may name disks that are out of date."""
+
+KEPT = "kept "
+"""Before an id among the digests: they are of a resource that is not described, and that no apply may remove."""
+
+
+class Written(Record):
+    """What kvmha's other commands have made of the configuration."""
+
+    items: Mapping[str, Item]
+    staying: frozenset[str] = frozenset()
+    """The constraints that belong to guests which stay although they are not described."""
+
+    def has(self, item: str, field: str, value: str | None) -> bool:
+        """Tell whether they have given a field this value, or left it out."""
+        if item not in self.items:
+            return False
+        own = self.items[item].fields.get(field)
+        return own == value or (own is not None and value is not None and is_same_value(field, own, value))
+
 
 class FieldChange(Record):
     """A field that is to get another value; None means that it is absent."""
@@ -37,11 +59,13 @@ class FieldChange(Record):
     field: str
     live: str | None
     wanted: str | None
+    by_command: bool = False
+    """The live value is kvmha's own."""
 
     @property
     def is_secret(self) -> bool:
         """Whether its values must not be shown."""
-        return self.field.startswith("params.") and is_secret(self.field.partition(".")[2])
+        return (self.field.startswith("params.") or "." not in self.field) and is_secret(self.field)
 
 
 class Difference(Record):
@@ -58,6 +82,8 @@ class Difference(Record):
     """The changes by hand, which are kept."""
     by_hand: bool = False
     """The whole item was created or removed by hand, and stays so."""
+    by_command: bool = False
+    """That was done by a command of kvmha."""
 
     @property
     def is_open(self) -> bool:
@@ -91,6 +117,7 @@ def compare(
     corosync: tuple[Mapping[str, Item], Mapping[str, Item]] = ({}, {}),
     definitions: Mapping[str, StoredDefinition] = {},
     is_same_parameter: IsSameParameter = lambda *_values: None,
+    written: Written | None = None,
 ) -> Comparison:
     """Return the differences; ``overwrite`` names items whose changes by hand are overwritten, or is all.
 
@@ -104,18 +131,18 @@ def compare(
     names = _match_ids(wanted_items, live_items)
     for name, live_name in names.items():
         wanted_items[name] = _in_live_words(wanted_items[name], live_items[live_name], is_same_parameter)
-    differences = []
+    differences: list[Difference] = []
     for item in wanted_items.values():
         old = live_items.get(names.get(item.id, ""))
         is_overwritten = ALL in overwrite or item.id in overwrite or item.parent in overwrite
         difference = (
-            _compare_missing(item, digests, is_overwritten=is_overwritten)
+            _compare_missing(item, digests, written, differences, is_overwritten=is_overwritten)
             if old is None
-            else _compare_existing(item, old, digests, is_overwritten=is_overwritten)
+            else _compare_existing(item, old, digests, written, is_overwritten=is_overwritten)
         )
         if difference is not None:
             differences.append(difference)
-    gone = _compare_undescribed(wanted_items, live_items, set(names.values()), digests, overwrite)
+    gone = _compare_undescribed(wanted_items, live_items, set(names.values()), digests, written, overwrite)
     unread = tuple(f"{part.place} (live)" for part in live.unread) + tuple(part.place for part in wanted.unread)
     return Comparison(
         differences=(*differences, *gone), unread=unread, was_applied=bool(digests), wanted=tuple(wanted_items.values())
@@ -141,19 +168,32 @@ def _is_same_item(left: Item, right: Item) -> bool:
     return all(is_same_value(key, left.fields.get(key, ""), right.fields.get(key, "")) for key in keys)
 
 
-def _compare_missing(item: Item, digests: applied_digests.Digests, *, is_overwritten: bool) -> Difference | None:
+def _compare_missing(
+    item: Item,
+    digests: applied_digests.Digests,
+    written: Written | None,
+    earlier: Iterable[Difference],
+    *,
+    is_overwritten: bool,
+) -> Difference | None:
     if not item.fields:
         return None
     fields = tuple(FieldChange(field=name, live=None, wanted=value) for name, value in item.fields.items())
+    difference = Difference(act=MAKE, item=item, live_id="", fields=fields, kept=())
+    for gone in (each for each in earlier if each.by_hand and each.item.id in item.refers):
+        return difference.replace(by_hand=True, by_command=gone.by_command)
+    if item.id not in digests or is_overwritten:
+        return difference
     # It was applied once, and somebody has removed it.
-    by_hand = item.id in digests and not is_overwritten
-    return Difference(act=MAKE, item=item, live_id="", fields=fields, kept=(), by_hand=by_hand)
+    by_command = written is not None and item.id not in written.items
+    is_made_again = by_command and item.kind == CONSTRAINT
+    return difference if is_made_again else difference.replace(by_hand=True, by_command=by_command)
 
 
 def _compare_existing(
-    item: Item, live_item: Item, digests: applied_digests.Digests, *, is_overwritten: bool
+    item: Item, live_item: Item, digests: applied_digests.Digests, written: Written | None, *, is_overwritten: bool
 ) -> Difference | None:
-    before = digests.get(item.id)
+    before = digests.get(item.id, digests.get(KEPT + item.id))
     fields = []
     kept = []
     for name in dict.fromkeys((*item.fields, *live_item.fields)):
@@ -161,8 +201,10 @@ def _compare_existing(
         live = live_item.fields.get(name)
         if wanted == live:
             continue
-        change = FieldChange(field=name, live=live, wanted=wanted)
-        if is_overwritten or _is_as_applied(before, name, live):
+        by_command = name == definition_changes.FIELD or (written is not None and written.has(item.id, name, live))
+        change = FieldChange(field=name, live=live, wanted=wanted, by_command=by_command)
+        is_applied = _is_as_applied(digests.get(item.id) if name in DEFINING else before, name, live)
+        if is_overwritten or is_applied or (by_command and name not in DEFINING):
             fields.append(change)
         else:
             kept.append(change)
@@ -197,6 +239,7 @@ def _compare_undescribed(
     live_items: Mapping[str, Item],
     matched: set[str],
     digests: applied_digests.Digests,
+    written: Written | None,
     overwrite: Collection[str],
 ) -> list[Difference]:
     """Return what is live but not described, with dependent items first."""
@@ -206,23 +249,39 @@ def _compare_undescribed(
         for name, item in live_items.items()
         if name not in matched and name not in wanted_items and item.fields
     }
+    written = written or Written(items={})
     removed: set[str] = set()
     for name, item in extra.items():
-        is_overwritten = ALL in overwrite or name in overwrite
+        is_overwritten = (ALL in overwrite or name in overwrite) and not item.is_passing
         before = digests.get(name)
         is_ours = before is not None and all(
             _is_as_applied(before, field, value) for field, value in item.fields.items()
         )
-        if is_ours or is_overwritten:
+        if item.kind == CONSTRAINT and name in written.items:
+            is_ours = is_ours or _is_same_item(item, written.items[name])
+        if is_overwritten or (is_ours and name not in written.staying):
             removed.add(name)
     # A constraint, level or tag cannot stay without what it refers to.
     for name, item in extra.items():
         if removed & {*item.refers, item.parent}:
             removed.add(name)
     for name, item in reversed(list(extra.items())):
-        fields = tuple(FieldChange(field=key, live=value, wanted=None) for key, value in item.fields.items())
-        by_hand = name not in removed
-        differences.append(Difference(act=REMOVE, item=item, live_id=name, fields=fields, kept=(), by_hand=by_hand))
+        if item.is_passing and name not in removed:
+            continue
+        fields = tuple(
+            FieldChange(
+                field=key,
+                live=value,
+                wanted=None,
+                by_command=written.has(name, key, value) or _is_as_applied(digests.get(KEPT + name), key, value),
+            )
+            for key, value in item.fields.items()
+        )
+        difference = Difference(act=REMOVE, item=item, live_id=name, fields=fields, kept=())
+        if name not in removed:
+            by_command = name in written.items or item.fields.get("params.definition") == "cluster"
+            difference = difference.replace(by_hand=True, by_command=by_command)
+        differences.append(difference)
     return differences
 
 
@@ -254,6 +313,10 @@ def digests_after(comparison: Comparison, live: cib.Cib, done: Collection[str]) 
     for difference in comparison.differences:
         if difference.act == REMOVE and difference.item.id in before and difference.item.id not in done:
             after[difference.item.id] = before[difference.item.id]
+        # The settings with which a command has made it may be others by the time that it is described.
+        if difference.act == REMOVE and difference.by_command and difference.item.kind == RESOURCE:
+            own = (change for change in difference.fields if change.by_command)
+            after[KEPT + difference.item.id] = {each.field: applied_digests.digest(each.live or "") for each in own}
     return after
 
 

@@ -24,6 +24,11 @@ def make_name(now: float, writer: str) -> str:
     return f"{PREFIX}{int(now)}-{writer}-"
 
 
+def is_mark(name: str) -> bool:
+    """Tell whether the id of a block, or a parameter of a monitor, is such a mark."""
+    return name.replace("_", "-").startswith(PREFIX)
+
+
 def change_monitors(root: Element, name: str, resources: Collection[str]) -> None:
     """Give the recurring monitors of resources a parameter that no agent reads, so that Pacemaker restarts them."""
     parameter = "".join(letter if letter.isalnum() else "_" for letter in name)

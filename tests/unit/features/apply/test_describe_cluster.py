@@ -125,9 +125,9 @@ def test_what_a_cluster_by_hand_has_beyond_the_description_is_named(capsys):
         "corosync.conf: node n1.ring0_addr, node n2.ring0_addr",
         "fence device pdu (cluster.yaml has a device for each node; delete this one after kvmha fence prove)",
         "primitive web3 (has a shell agent: kvmha adopt)",
-        "primitive vip (has no nic)",
+        "floating IP vip (has no nic)",
         "group g",
-        "primitive web4 (is in g)",
+        "guest web4 (is in g)",
         "location of web2: score INFINITY on n2",
     }
     described = read_described(host)
@@ -145,7 +145,7 @@ def test_a_guest_that_the_description_would_restart_is_left_out(capsys):
     # The scheduler is asked about the cluster as it is, and as described: first with web1, then without.
     host.commands[crm_simulate.ARGV] = iter((NOTHING, RESTART, NOTHING, NOTHING)).__next__
     result = describe(host, capsys, PATH)
-    assert "primitive web1 (apply would restart it: resource definition change)" in result["not_described"]
+    assert "guest web1 (apply would restart it: resource definition change)" in result["not_described"]
     assert ([guest.name for guest in read_described(host).guests], result["errors"]) == (["web2"], [])
 
 

@@ -113,8 +113,7 @@ def test_what_would_harm_is_refused(more, message):
 def test_a_guest_of_guest_add_takes_one_line(capsys):
     text = (
         '<cib><configuration><primitive id="db7" class="ocf" provider="kvmha" type="VirtualDomain"/>'
-        '<rsc_location id="db7-prefers-n1" rsc="db7" node="n1" score="100"/>'
-        '<rsc_order id="drbd-db7-vda-clone-then-db7" first="fence-n1" then="db7"/></configuration></cib>'
+        '<rsc_location id="db7-prefers-n1" rsc="db7" node="n1" score="100"/></configuration></cib>'
     )
     guest, *constraints = cib.parse_tree(text).find("configuration")
 
@@ -122,6 +121,7 @@ def test_a_guest_of_guest_add_takes_one_line(capsys):
         editor.find_or_add_section(root, "resources").append(guest)
         editor.find_or_add_section(root, "constraints").extend(constraints)
         editor.set_value(root, guest, "instance_attributes", "definition", "cluster")
+        editor.set_value(root, guest, "instance_attributes", "domain", "db7")
 
     assert run_verb(node_after(edit=add_guest), "diff") == 0
     assert capsys.readouterr().out == "guests that are not in the description, kept: db7\n"
