@@ -1,4 +1,4 @@
-// The commands that change a guest's network interfaces, drives, boot order and fields.
+// The commands that change a guest's network interfaces, drives, boot order, limits and fields.
 
 import {pairs, switches} from "./actions.js";
 import {nameFile} from "./format.js";
@@ -113,6 +113,39 @@ export const orderBoot = guest => ({
     },
     words: values => ["guest", "set", guest.name, `boot=${Object.values(values).filter(Boolean).join(",")}`],
 });
+
+/** @type {Record<string, {title: string, hint: string}>} */
+const LIMITS = {
+    iops: {title: "Operations per second", hint: "Such as 200"},
+    throughput: {title: "Bytes per second", hint: "Such as 50MiB"},
+    bandwidth: {title: "Bandwidth", hint: "In each direction, such as 100Mbit"},
+    cpu: {title: "Share of each processor", hint: "Such as 50%"},
+};
+
+/** @param {string} name Such as iops.vda. */
+export function describeRateLimit(name) {
+    const [kind, device] = name.split("."), {title, hint} = LIMITS[kind];
+    return {label: device ? `${title} of ${device}` : title, hint};
+}
+
+/** @param {GuestDetails} guest @returns {Action} */
+export function changeLimits({name, limits}) {
+    const fields = limits.map(limit => {
+        const value = limit.present ?? limit.defined;
+        return {name: `limits.${limit.name}`, value: value === "none" ? "" : value, ...describeRateLimit(limit.name)};
+    });
+    const listChanged = (/** @type {Values} */ values) => fields.filter(field => values[field.name] !== field.value);
+    return {
+        label: "Change",
+        title: `Change the limits of ${name}`,
+        note: "They take effect at once. An empty field is no limit.",
+        fields,
+        isUnchanged: values => !listChanged(values).length,
+        words: values => [
+            "guest", "set", name, ...listChanged(values).map(field => `${field.name}=${values[field.name] || "none"}`),
+        ],
+    };
+}
 
 /** @param {GuestDetails} guest @param {Status} status @returns {Action} */
 export function changeFields({name, fields}, status) {

@@ -1,4 +1,4 @@
-// What kvmha guest show says of a guest: network interfaces, drives, boot order, and its fields in the cluster.
+// What kvmha guest show says of a guest: network interfaces, drives, boot order, limits, and its fields in the cluster.
 
 import {actionButton, actionMenu} from "./action-dialog.js";
 import * as actions from "./device-actions.js";
@@ -80,6 +80,22 @@ export function fieldsCard(details, readStatus) {
             "Starts after": after?.join(", ") || "no guest", "Backup every": guest.fields.backup_every || "not set up",
             "Only on": nodes?.join(", "), "Apart from": apart?.join(", "), "Never with": never?.join(", "),
         });
+    }));
+}
+
+/** @param {Limit} limit */
+function renderLimit({name, defined, present}) {
+    const later = defined !== present && el("small", {}, `from the next start: ${defined}`);
+    return [actions.describeRateLimit(name).label, el("div", {}, present ?? "not known", later)];
+}
+
+/** @param {Answer} details */
+export function limitsCard(details) {
+    const buttons = controls();
+    return card("Limits", [details.age(), buttons], details.part((/** @type {GuestDetails} */ guest) => {
+        fill(buttons, actionButton(actions.changeLimits(guest)));
+        const set = guest.limits.filter(({defined, present}) => defined !== "none" || (present ?? "none") !== "none");
+        return simpleTable(["Limit", "Now"], set.map(renderLimit), "It has no limit.");
     }));
 }
 

@@ -6,7 +6,7 @@ import {resize} from "./actions.js";
 import {Answers} from "./answers.js";
 import {query} from "./commands.js";
 import {consoleCard} from "./console.js";
-import {drivesCard, fieldsCard, networkCard, renderMachine} from "./device-cards.js";
+import {drivesCard, fieldsCard, limitsCard, networkCard, renderMachine} from "./device-cards.js";
 import {el, fill, show} from "./dom.js";
 import {formatMib} from "./format.js";
 import {graphsCard} from "./graphs.js";
@@ -64,7 +64,7 @@ function rootParts(name, readStatus, overview) {
     return {
         elements: [
             waiting, el("div", {class: "beside"}, screen.element, overview), graphs.element,
-            networkCard(name, details), disks.element,
+            networkCard(name, details), disks.element, limitsCard(details),
             el("div", {class: "halves"}, drivesCard(name, details), fieldsCard(details, readStatus)),
             el("div", {class: "halves"}, snapshots.element, backups.element), tasks.element, log.element,
         ],

@@ -84,8 +84,11 @@ interface NetworkInterface {
 
 interface Drive { target: string, source: string, running_source: string | null, is_open: boolean }
 
+interface Limit { name: string, defined: string, present: string | null }
+
 interface GuestDetails {
     name: string, waiting: string[], consoles: string[], interfaces: NetworkInterface[], drives: Drive[],
+    limits: Limit[],
     firmware: {kind: string, secure_boot: boolean, tpm: boolean} | null, boot_order: string[], boot_once: string,
     fields: {
         priority?: number | null, prefers?: string | null, backup_every?: string | null, after?: string[],

@@ -22,8 +22,7 @@ from typing import Any, TextIO
 from kvmha.errors import UserError
 from kvmha.policy.cluster.secret_names import HIDDEN, hide_addresses, is_secret
 
-# Not kvmha log: nobody answers for what other programs write to the journal. Not the text of guest show: it has the
-# definition.
+# Not kvmha log: nobody answers for what other programs write to the journal.
 QUESTIONS = (
     "status",
     "status --json",

@@ -13,6 +13,7 @@ nothing else, ``dirty`` is the rate in MiB/s and the size in MiB. The lines a cl
     write NUMBER WORD   write a record to the disk; "wrote NUMBER" once the disk says that it is safe there
     discard FIRST COUNT give so many records back to the storage: "discarded FIRST"
     sum FIRST LAST      the CRC-32 of those records as they are on the disk: "sum FIRST LAST CRC"
+    scatter COUNT       read so many pages of the disk at once, each in its own operation: "read COUNT"
     tpm HEX             send a command to the TPM: "tpm HEX" with its response
     (an empty line)     only the answer
 
@@ -36,6 +37,7 @@ STEP = 0.02
 MIB = 1024 * 1024
 RECORD = 512
 """Bytes of a record on the disk: one sector, which a disk writes as a whole or not at all."""
+PAGE = 4096
 BLKDISCARD = 0x1277
 LONGEST_LINE = 200
 CLIENTS = 200
@@ -110,6 +112,15 @@ class Disk:
         for number in range(first, last + 1):
             value = binascii.crc32(posix.pread(self._open(), RECORD, number * RECORD), value)
         return value
+
+    def scatter(self, count: int) -> None:
+        """Read every second page past the cache, with many operations under way. Raises OSError."""
+        offsets = range(0, 2 * PAGE * count, 2 * PAGE)
+        posix.posix_fadvise(self._open(), 0, 0, posix.POSIX_FADV_DONTNEED)
+        for offset in offsets:
+            posix.posix_fadvise(self._open(), offset, PAGE, posix.POSIX_FADV_WILLNEED)
+        for offset in offsets:
+            posix.pread(self._open(), 1, offset)
 
     def _open(self) -> int:
         if self._fd < 0:
@@ -212,6 +223,9 @@ class Service:
                 return f"discarded {words[1]}\n".encode()
             if words[0] == "sum" and len(words) == 3:
                 return f"{' '.join(words)} {self.disk.sum(int(words[1]), int(words[2])):08x}\n".encode()
+            if words[0] == "scatter" and len(words) == 2:
+                self.disk.scatter(int(words[1]))
+                return f"read {words[1]}\n".encode()
             if words[0] == "tpm" and len(words) == 2:
                 return b"tpm " + binascii.hexlify(call_tpm(binascii.unhexlify(words[1]))) + b"\n"
             if words[0] != "dirty" or len(words) not in (2, 3):

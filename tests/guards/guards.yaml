@@ -3719,3 +3719,19 @@ login-keeps-stopped:
   instead: '    pass'
   tests:
     - sim/test_new_login.py::test_nobody_starts_the_guest_while_its_files_are_written
+
+limits-taken-back:
+  harm: a command that says it has changed nothing leaves a running guest limited
+  file: actions/guest_config/guest_limits.py
+  text: '            libvirt.set_limits(guest, before)'
+  instead: '            pass'
+  tests:
+    - sim/test_guest_limits.py::test_a_limit_that_libvirt_refuses_is_not_stored_and_takes_the_others_back
+
+last-room-of-a-pool:
+  harm: two commands at once fill a pool, which stops all its guests
+  file: actions/pools/cluster_pools.py
+  text: 'self.refuse_full(planned.pool, planned.needed + own, _list_filling(planned, disks))'
+  instead: 'pass'
+  tests:
+    - sim/test_last_capacity.py::test_a_disk_is_not_reserved_in_the_room_that_another_one_has_taken_since_its_plan

@@ -264,7 +264,7 @@ def test_5_a_guest_is_created_from_an_image_cloned_and_removed(cluster, page):
 @slow
 @pytest.mark.usefixtures("new1")
 @pytest.mark.parametrize("new1", [SCREEN.replace("'vnc'", "'vnc' passwd='example'")], ids=["password"], indirect=True)
-def test_6_a_guest_gets_more_memory_and_a_disk_and_is_restarted(cluster, page):
+def test_6_a_guest_gets_more_memory_a_disk_and_a_limit_and_is_restarted(cluster, page):
     page.open_guest("new1")
     page.find("input[type=password]").send_keys("example\n")
     page.find(".connection", "Connected")
@@ -276,6 +276,10 @@ def test_6_a_guest_gets_more_memory_and_a_disk_and_is_restarted(cluster, page):
     page.click("Grow vdb of new1")
     page.act("kvmha disk grow new1 vdb +16M", size="+16M")
     page.find(f"{card('Disks')} tr", "32 MiB")
+    page.click("Change the limits of new1")
+    page.act("kvmha guest set new1 limits.iops.vda=200", "takes effect at once", **{"limits.iops.vda": "200"})
+    page.find(f"{card('Limits')} tr", "200")
+    assert "<total_iops_sec>200<" in cluster.run("n2", "virsh", "dumpxml", "new1").out
     choose(page, "new1", "Restart")
     page.act("kvmha guest restart new1 --force", force=True, confirm="new1")
     assert "49152 KiB" in cluster.run("n2", "virsh", "dominfo", "new1").out

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 
+from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import cluster
 from kvmha.cluster.state.stopped_resources import simulate_until_idle
 from kvmha.errors import UserError
@@ -14,7 +15,8 @@ from kvmha.policy.placement import PlacementCluster, admission
 from kvmha.record import Record
 from kvmha.remedy import about, join, with_remedy
 from kvmha.store import decision_journal
-from kvmha.tools.pacemaker import crm_simulate
+from kvmha.tools.pacemaker import cib, crm_simulate
+from kvmha.tools.pacemaker.cib import Cib, Element, target_role
 
 
 class ConfigurationChange(Record):
@@ -78,6 +80,33 @@ def find_objections(host: Host, change: ConfigurationChange) -> tuple[str, ...]:
         overridden=bool(objections) and change.is_overridden,
     )
     return objections
+
+
+def guard_edit(
+    host: Host, change: ConfigurationChange, edit: Callable[[Element], object], refuse: Callable[[Sequence[str]], None]
+) -> Callable[[Element], None]:
+    """Return the edit of an admitted change, which is judged again if other commands have taken memory since.
+
+    The transaction fits only the configuration that was judged, so two commands cannot both take the last capacity.
+    """
+    judged = [_list_demands(cib.parse(change.before))]
+
+    def guarded(root: Element) -> None:
+        demands = _list_demands(cib.read_records(root))
+        before = "" if demands in judged else cib.format_tree(root)
+        edit(root)
+        if before:
+            refuse(find_objections(host, change.replace(before=before, after=cib.format_tree(root))))
+            # The scheduler takes its time: the next try of the transaction must be quick.
+            judged.append(demands)
+
+    return guarded
+
+
+def _list_demands(live: Cib) -> dict[str, Mapping[str, str]]:
+    """Return the sizes of the guests that should run."""
+    guests = (each for each in live.primitives() if each.agent in GUEST_AGENTS)
+    return {guest.id: guest.utilization for guest in guests if not target_role.is_stopped(live, guest)}
 
 
 def _with_new_replicas_in_step(before: ClusterSnapshot, after: ClusterSnapshot) -> ClusterSnapshot:

@@ -22,6 +22,7 @@ FIXED = {
     "name": "the name comes from the guest's definition",
     "config": "the cluster keeps the definition",
     "definition": "the cluster keeps the definition",
+    "limits": "kvmha guest set changes them, once the cluster has the guest",
 }
 """Fields that are not given as arguments, and why."""
 
@@ -121,8 +122,8 @@ def _add_assignment(document: yaml.MappingNode, assignment: str) -> None:
     place, equals, text = assignment.partition("=")
     if not equals or not place:
         raise UserError(f"not a field: {assignment} (expected field=value, such as priority=20)")
-    if place in FIXED:
-        raise UserError(about(place, f"cannot be given here: {FIXED[place]} (leave it out)"))
+    if reason := FIXED.get(place.partition(".")[0]):
+        raise UserError(about(place, f"cannot be given here: {reason} (leave it out)"))
     *groups, name = place.split(".")
     group = document
     fields: tuple[Field, ...] = GUEST

@@ -18,6 +18,8 @@ MOST_MEMORY_MIB = 100_000_000
 
 MOST_VCPUS = 4096
 
+WITH_UNIT = r"(memory|disk|size)=[0-9.]+ (?i:[kmgt]i?b?)|limits\.[^=]+=[0-9.]+ [A-Za-z%/]+"
+
 EXPECTED = {
     "memory": "a size such as 4G, or MiB",
     "vcpu": "a number, such as 2",
@@ -60,7 +62,7 @@ def join_units(arguments: Iterable[str]) -> list[str]:
     """Return arguments in which a size is one word, also where the shell has split it: memory=4 GiB."""
     joined: list[str] = []
     for argument in arguments:
-        if joined and re.fullmatch(r"(memory|disk|size)=[0-9.]+ (?i:[kmgt]i?b?)", f"{joined[-1]} {argument}"):
+        if joined and re.fullmatch(WITH_UNIT, f"{joined[-1]} {argument}"):
             joined[-1] += f" {argument}"
         else:
             joined.append(argument)

@@ -204,11 +204,10 @@ class PoolGuest:
                 )
             needed[pool] = needed.get(pool, 0) + new.needed
             origin = self._filled if is_filled else new.origin
-            disks.append(
-                self.pools.plan(
-                    self.name, new.target, new.size, work=self._work, pool=pool, origin=origin, needed=needed[pool]
-                )
+            disk = self.pools.plan(
+                self.name, new.target, new.size, work=self._work, pool=pool, origin=origin, needed=needed[pool]
             )
+            disks.append(disk.replace(needed=new.needed))
         self.disks = tuple(disks)
 
     @property
@@ -272,6 +271,7 @@ class PoolGuest:
             if disk.id in planned and (self.is_filled or (disk.state == MAKING and not disk.origin)):
                 continue
             is_changed = True
+            self.operation.note_change()
             if disk.id in planned or disk.state == DELETING:
                 self.options.report(f"{self.name}: {disk.name} was left incomplete, and is created again")
                 self.pools.delete(disk)
@@ -288,6 +288,7 @@ class PoolGuest:
     def reserve_planned(self) -> None:
         """Record the disks in the cluster before they are made."""
         self.disks = tuple(self.pools.reserve(disk) for disk in self.disks)
+        self.operation.note_change()
         # Without their records the disks would stay for ever.
         safety.confirm_majority(self.host)
         self.report_disks()

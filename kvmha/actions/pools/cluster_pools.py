@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
 from kvmha.actions.command_frame.frame import operate
@@ -89,14 +89,15 @@ class ClusterPools:
             self.disks = pool_disks.read(operation.check_unfinished(self.live.refresh_cib()).records)
             yield
 
-    def refuse_no_room(self, pool: str, needed: int = 0) -> None:
-        """Refuse a pool that cannot be changed now, or that is too full once so many more bytes are written to it."""
+    def refuse_no_room(self, pool: str) -> None:
+        """Refuse a pool that cannot be changed now, or that is too full."""
         self.storage(pool).refuse_unready()
-        self.refuse_full(pool, needed)
+        self.refuse_full(pool, 0)
 
-    def refuse_full(self, pool: str, needed: int) -> None:
-        """Refuse a pool that is too full once so many more bytes are written to it."""
+    def refuse_full(self, pool: str, needed: int, filling: Collection[PoolDisk] = ()) -> None:
+        """Refuse a pool that is too full once so many more bytes are written to it, and these disks are filled."""
         storage = self.storage(pool)
+        needed += sum(disk.needed for disk in filling)
         try:
             uses = storage.query_use()
         except CommandError as error:
@@ -107,6 +108,7 @@ class ClusterPools:
             after = use.replace(used=use.used + needed).percent
             if after > pools.FULL_PERCENT:
                 more = f", and {after:.0f} % with {format_bytes(needed)} more" if needed else ""
+                more += f", counting the unfinished {', '.join(disk.name for disk in filling)}" if filling else ""
                 raise UserError(
                     f"pool {storage.pool.name}: {use.percent:.0f} % full{f' on {use.node}' if use.node else ''}{more}",
                     f"expected {pools.FULL_PERCENT:.0f} % at most: see " + advise("kvmha pool list"),
@@ -133,13 +135,14 @@ class ClusterPools:
             guest=guest,
             target=target,
             work=work,
+            needed=needed,
             origin=origin,
             made_at=round(self.host.wall_clock()),
         )
         for disk in self.find_unfinished(guest, work):
             if (disk.pool, disk.target, disk.size, disk.origin) == (new.pool, target, size, origin):
                 return disk
-        self.refuse_no_room(new.pool, needed)
+        self.refuse_full(new.pool, needed, _list_filling(new, self.disks.values()))
         storage.check_new_disk()
         planned = self._locate(new, self.live.records)
         self.report_oversize(planned, size)
@@ -159,11 +162,18 @@ class ClusterPools:
         return storage.locate(disk.replace(name=name), others.values(), live)
 
     def reserve(self, planned: PoolDisk) -> PoolDisk:
-        """Take a planned disk's name, device and port in one transaction; they differ if another command was first."""
+        """Take a planned disk's room, name, device and port in one transaction. Raises UserError if its room is gone.
+
+        The others differ from the plan if another command was first.
+        """
 
         def edit(root: Element) -> PoolDisk:
             live = cib.read_records(root)
-            known = [disk for disk in pool_disks.read(live).values() if disk.id == planned.id]
+            disks = pool_disks.read(live).values()
+            known = [disk for disk in disks if disk.id == planned.id]
+            if not known and planned.needed and any(disk.name not in self.disks for disk in disks):
+                own = sum(disk.needed for disk in disks if (disk.guest, disk.pool) == (planned.guest, planned.pool))
+                self.refuse_full(planned.pool, planned.needed + own, _list_filling(planned, disks))
             if any(disk.state == pools.DELETING for disk in known) or (planned.state != MAKING and not known):
                 raise UserError(about(planned.name, "deleted in the meantime"))
             disk = known[0].replace(unused_since=0.0) if known else self._locate(planned, live)
@@ -196,11 +206,11 @@ class ClusterPools:
         """Give a disk to its guest, in the transaction that writes it into the definition."""
         self.storage(disk.pool).settle(root, disk)
         ended: dict[str, Any] = {"work": ""} if is_finished else {}
-        self.edit(root, disk, state=READY, unused_since=0.0, **ended)
+        self.edit(root, disk, state=READY, needed=0, unused_since=0.0, **ended)
 
     def give_up(self, root: Element, disk: PoolDisk) -> None:
         """Begin the seven days of a disk, in the transaction after which no definition names it."""
-        self.edit(root, disk, work="", unused_since=round(node_clocks.read_latest(self.host)))
+        self.edit(root, disk, work="", needed=0, unused_since=round(node_clocks.read_latest(self.host)))
 
     def delete(self, disk: PoolDisk) -> None:
         """Delete a disk that no definition names, and then its record; that stays for a node that is off."""
@@ -211,3 +221,12 @@ class ClusterPools:
             return
         self.live.edit(lambda root: pool_disks.remove(root, disk.name))
         del self.disks[disk.name]
+
+
+def _list_filling(new: PoolDisk, disks: Iterable[PoolDisk]) -> list[PoolDisk]:
+    """Return the disks of other guests that compete for room with a new one that gets data.
+
+    What is written to them already counts twice, until their commands end.
+    """
+    others = (disk for disk in disks if disk.pool == new.pool and disk.guest != new.guest)
+    return [disk for disk in others if new.needed and disk.needed and disk.work and not disk.unused_since]

@@ -59,10 +59,12 @@ def add(subparsers: Any) -> None:
     shown.add_argument("--load", action="store_true", help="measure for a second how busy each guest is")
     shown.set_defaults(handler=_list_guests)
     one = verbs.add_parser(
-        "show", help="show a guest and its definition", description="Show a guest and its definition."
+        "show",
+        help="show a guest's state and fields",
+        description="Show where a guest runs, its fields, devices and limits, and what waits for its next start.",
     )
     one.add_argument("guest", metavar="GUEST")
-    one.add_argument("--xml", action="store_true", help="print the definition alone, for a file")
+    one.add_argument("--xml", action="store_true", help="print its definition instead, for a file")
     one.set_defaults(handler=_show_guest)
     gone = verbs.add_parser(
         "remove",
@@ -211,9 +213,12 @@ def _add_changes(verbs: Any) -> tuple[argparse.ArgumentParser, ...]:
     """Add these verbs to those of kvmha guest, and return their parsers."""
     setter = verbs.add_parser(
         "set",
-        help="change a guest's memory, processors or other settings",
+        help="change a guest's memory, processors, limits or other settings",
         description="Change a guest. memory (such as 4G; a bare number is MiB) and vcpu change its definition: at "
-        "once if they grow and the guest allows that, otherwise from its next start on. cpu and machine, as for "
+        "once if they grow and the guest allows that, otherwise from its next start on. These act at once, and "
+        "none takes them off: limits.iops=200 and limits.throughput=50MiB (per second, for each disk), "
+        "limits.bandwidth=100Mbit (each interface and direction), limits.cpu=50% (each virtual CPU); for one device, "
+        "limits.iops.vda or limits.bandwidth.MAC. cpu and machine, as for "
         "create, and boot, an order of targets and MAC addresses such as sda,vda, change it from its next start on; "
         "user, ssh-key, password-file, address, gateway and dns, as for create, are for a stopped guest with "
         "cloud-init; other fields are those of guests[] in cluster.yaml. Options after -- are those of virt-xml: "

@@ -7,6 +7,8 @@ import difflib
 import functools
 import json
 import sys
+from collections.abc import Iterator, Mapping
+from typing import Any
 
 from kvmha.actions.command_frame import claims, unfinished
 from kvmha.cli.output import print_table
@@ -17,8 +19,9 @@ from kvmha.host import Host, dates
 from kvmha.policy.cluster.unfinished_work import describe
 from kvmha.policy.guests import run_state
 from kvmha.policy.guests.guest_load import GuestLoad
+from kvmha.policy.guests.rate_limits import NONE
 from kvmha.record import plain
-from kvmha.tools.domain import boot_order, differences, editor, next_start
+from kvmha.tools.domain import differences, editor, next_start
 
 
 def list_guests(args: argparse.Namespace, host: Host) -> int:
@@ -76,26 +79,57 @@ def show_guest(args: argparse.Namespace, host: Host) -> int:
     live = LiveCluster(host).require()
     guest = overview.query_guest(live, args.guest)
     xml = overview.read_definition(host, live.document, guest)
-    if args.json:
-        parts = {
-            **plain(details.query_details(host, live.document, guest, xml)),
-            "fields": details.read_fields(host, live.document, guest.name),
-        }
-        print(json.dumps({**plain(guest), **parts, "xml": xml, "consoles": console.list_consoles(xml)}))
-    elif args.xml:
+    if args.xml and not args.json:
         print(xml, end="" if xml.endswith("\n") else "\n")
-    else:
-        print(f"{guest.name}: {_format_state(guest)}")
-        if guest.revision:
-            at = dates.format_local(guest.changed_at, dates.MINUTE)
-            print(f"definition: revision {guest.revision}, by {guest.changed_by} on {guest.changed_on}, {at}")
-        else:
-            print(f"definition: {guest.definition}")
-        _print_waiting((guest,))
-        if not guest.node and (drive := boot_order.read_boot_once(xml)):
-            print(f"{guest.name}: {next_start.BOOT_ONCE.format(drive)}")
-        print(xml.rstrip("\n"))
+        return 0
+    parts = details.query_details(host, live.document, guest, xml)
+    fields = details.read_fields(host, live.document, guest.name)
+    if args.json:
+        consoles = console.list_consoles(xml)
+        print(json.dumps({**plain(guest), **plain(parts), "fields": fields, "xml": xml, "consoles": consoles}))
+        return 0
+    print(f"{guest.name}: {_format_state(guest)}")
+    for title, text in (*_list_fields(fields), *_list_parts(parts), ("definition", _format_definition(guest))):
+        print(f"{title}: {text}")
+    _print_waiting((guest,))
+    if not guest.node and parts.boot_once:
+        print(f"{guest.name}: {next_start.BOOT_ONCE.format(parts.boot_once)}")
     return 0
+
+
+def _list_fields(fields: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the names and values of the fields that are set; a missing probe or backup is said too."""
+    for name in ("priority", "prefers", "nodes", "apart_from", "never_with", "after"):
+        value = fields.get(name)
+        if value not in (None, ()):
+            yield name, ", ".join(value) if isinstance(value, tuple) else str(value)
+    if fields.get("migrate") is False:
+        yield "migrate", "false"
+    yield "service.probe", fields.get("probe") or "none"
+    yield "backup.every", fields.get("backup_every") or "not set up"
+
+
+def _list_parts(parts: details.GuestDetails) -> Iterator[tuple[str, str]]:
+    """Yield what the guest has now. What waits for its next start has its own lines."""
+    if parts.present is None:
+        yield "size, devices and limits", "not known"
+        return
+    yield "memory", f"{parts.present.memory_mib} MiB"
+    yield "vcpu", str(parts.present.vcpus)
+    yield from ((f"disk {target}", source) for target, source in parts.present.disks.items())
+    for interface in parts.interfaces:
+        if interface.is_plugged is not False:
+            yield f"interface {interface.mac}", ", ".join(interface.addresses) or "no address known"
+    limits = [(f"limits.{each.name}", each.present) for each in parts.limits if each.present not in (None, NONE)]
+    yield from ((name, str(text)) for name, text in limits or [("limits", NONE)])
+
+
+def _format_definition(guest: GuestOverview) -> str:
+    where = guest.definition
+    if guest.revision:
+        at = dates.format_local(guest.changed_at, dates.MINUTE)
+        where = f"revision {guest.revision}, by {guest.changed_by} on {guest.changed_on}, {at}"
+    return f"{where} (--xml prints it)"
 
 
 MOST_LINES = 12

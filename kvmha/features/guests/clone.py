@@ -180,7 +180,7 @@ class _Cloning:
         guest = self._guest
         for path in new_machine.list_shared_folders(self._machine):
             self._options.warn(f"{self._name}: shares the folder {path} with {self._origin.name}")
-        if not guest.operation.proceed():
+        if not guest.operation.proceed(by_transaction=True):
             return self._report_plan()
         guest.reserve()
         self._fill()

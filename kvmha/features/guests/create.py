@@ -197,7 +197,7 @@ class _Creation:
         planned = guest.check(machine, guest_processor.list_kvm_objections(store, new.name, machine))
         if not guest.is_filled:
             self._plan_boot(planned)
-        if not self._operation.proceed():
+        if not self._operation.proceed(by_transaction=True):
             store.report_definition(planned)
             guest.report_disks()
             if not guest.is_filled:

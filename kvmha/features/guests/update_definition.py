@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 
 from kvmha.actions.admission import definition
 from kvmha.actions.command_frame.frame import SAME_COMMAND, Operation
-from kvmha.actions.guest_config import change, guest_processor
+from kvmha.actions.guest_config import change, guest_limits, guest_processor
 from kvmha.actions.guest_config.change import GuestChange
 from kvmha.actions.guest_config.guest_store import ChangeOptions, GuestStore, claim_guests
 from kvmha.actions.guest_config.machine_fields import OF_LOGIN, join_units, parse_memory, parse_vcpus
@@ -22,7 +22,7 @@ from kvmha.policy.cluster.claims import CONTROL
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.files import GUEST_FILES
-from kvmha.tools.domain import addresses, boot_order, differences, editor, sizes
+from kvmha.tools.domain import addresses, boot_order, differences, editor, rate_limits, sizes
 from kvmha.tools.guest_images import virt_xml
 
 SIZES = {"memory": (parse_memory, sizes.set_memory), "vcpu": (parse_vcpus, sizes.set_vcpus)}
@@ -54,23 +54,29 @@ def store_definition(
     source: str,
     assignments: Sequence[str] = (),
     objections: Sequence[str] = (),
+    limits: Mapping[str, int] = {},
 ) -> Update:
-    """Give a claimed guest this definition; messages call it ``source``. Raises UserError, CommandError."""
+    """Give a claimed guest this definition; messages call it ``source``. Raises UserError, CommandError.
+
+    The running guest gets these ``limits`` of it at once.
+    """
     reason = ""
     planned = store.plan_update(name, xml, source=source, fields=assignments)
     is_changed = store.check(planned, objections=objections)
     if is_changed:
         store.report_definition(planned)
-        if operation.proceed(by_transaction=True):
+    with guest_limits.limit_running(operation, store, name, limits) as is_limited:
+        is_written = is_changed and operation.proceed(by_transaction=True)
+        if is_written:
             store.write(planned)
-            operation.remedy = "the change is stored; " + advise(
-                f"kvmha guest undo {name}", "restores the earlier definition"
-            )
-            _node, reason = store.wait_for_start(name)
-            operation.end(bool(reason))
-        else:
-            _report_changes(planned, store.options)
-    return _query_update(store.host, name, is_changed=is_changed).replace(error=reason)
+    if is_written:
+        undo = advise(f"kvmha guest undo {name}", "restores the earlier definition")
+        operation.remedy = "the change is stored; " + undo
+        _node, reason = store.wait_for_start(name)
+        operation.end(bool(reason))
+    elif is_changed:
+        _report_changes(planned, store.options)
+    return _query_update(store.host, name, is_changed=is_changed or is_limited).replace(error=reason)
 
 
 def _report_changes(planned: GuestChange, options: ChangeOptions) -> None:
@@ -86,7 +92,7 @@ def _query_update(host: Host, name: str, *, is_changed: bool) -> Update:
 
 
 def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOptions) -> Update:
-    """Change sizes, processor, machine type, boot order, login, fields, and what virt-xml can change."""
+    """Change sizes, limits, processor, machine type, boot order, login, fields, and what virt-xml can change."""
     start = next((number for number, text in enumerate(changes) if text.startswith("-")), len(changes))
     assignments = changes[:start]
     virt_options = changes[start:]
@@ -101,7 +107,8 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
         return _query_update(host, name, is_changed=True)
     values = {field: value for _assignment, field, value in pairs if field in SIZES}
     processor = {field: value for _assignment, field, value in pairs if field in guest_processor.FIELDS}
-    fields = [assignment for assignment, field, _value in pairs if field not in (*SIZES, *processor, BOOT)]
+    of_limits = {field for _text, field, _value in pairs if field.partition(".")[0] == guest_limits.FIELD}
+    fields = [text for text, field, _value in pairs if field not in (*SIZES, *processor, *of_limits, BOOT)]
     foreign = [option for option in virt_options if option.partition("=")[0] in virt_xml.DOMAIN_OPTIONS]
     if foreign or (virt_options and not virt_options[0].startswith("--")):
         raise UserError(
@@ -115,7 +122,9 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
         xml = virt_xml.change(host, xml, virt_options) if virt_options else xml
         for order in (value for _assignment, field, value in pairs if field == BOOT):
             xml = _set_boot_order(name, xml, order)
-        update = store_definition(operation, store, name, xml, source=name, assignments=fields)
+        limits = guest_limits.parse_arguments(name, xml, (text for text, field, _value in pairs if field in of_limits))
+        xml = rate_limits.with_limits(xml, limits)
+        update = store_definition(operation, store, name, xml, source=name, assignments=fields, limits=limits)
         if not values or not update.guest.node:
             return update
         operation.remedy = SAME_COMMAND

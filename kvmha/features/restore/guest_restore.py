@@ -355,7 +355,7 @@ class _Restore:
         for note in self._notes:
             self._options.report(f"{guest.name}: {note}")
         confirm()
-        if not guest.operation.proceed():
+        if not guest.operation.proceed(by_transaction=True):
             guest.report_disks()
             return self._describe(Addition(guest=guest.name, result="added"))
         guest.reserve()

@@ -59,6 +59,8 @@ class PoolDisk(Record):
     """The command that is at work on it, or was interrupted: create, clone, import, add, grow, move, remove or site."""
     work_size: int = 0
     """The size that it is growing to."""
+    needed: int = 0
+    """The bytes that its command will write to it, which no other command may count on."""
     origin: str = ""
     """The source of the disk that it is a copy of."""
     made_at: float = 0.0

@@ -34,6 +34,7 @@ ADDED_PARTS = re.compile(
 
 ADDED_VALUES = re.compile(
     r"""on_poweroff=destroy | on_reboot=restart | on_crash=destroy | clock\ offset=utc | vcpu\ placement=static | vcpu=1
+    | cputune\ quota=-1
     | os\ (boot\ dev=hd | type\ arch=.* | (loader|nvram|firmware)\b.*) | features\ (smm|acpi|hyperv\ mode)\b.*
     | cpu(\ (mode=custom | (match|check|migratable)=.* | model\ fallback=.* | model=qemu64 | topology\ (dies|clusters)=1
         | feature\b.* | numa\ cell\ \d*\ ?(id|unit)=.*))

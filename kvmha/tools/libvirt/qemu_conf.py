@@ -24,6 +24,12 @@ def read(host: Host) -> dict[str, str]:
     return parse(read_or_empty(host, PATH))
 
 
+def lacks_cpu_controller(host: Host) -> bool:
+    """Tell whether this node's libvirt is told to do without the controller that a quota of processors needs."""
+    controllers = read(host).get("cgroup_controllers", "")
+    return controllers.endswith("]") and '"cpu"' not in controllers.replace("'", '"')
+
+
 def migration_address(text: str) -> str:
     """Return the host or address that a node names for guests that come; empty where it does not name any."""
     settings = parse(text)

@@ -19,11 +19,12 @@ from kvmha.features.drill.node_observer import NodeObserver
 from kvmha.host import Host
 from kvmha.policy.guests.guest import GuestIdentity
 from kvmha.policy.hosts.processors import Cpu
-from kvmha.tools.domain import boot_order, disk_elements, drives, interfaces, parse_tree
+from kvmha.tools.domain import boot_order, disk_elements, drives, interfaces, parse_tree, rate_limits
 from kvmha.tools.domain.disk_elements import find_mirror
 from kvmha.tools.libvirt import Libvirt, connection, domain_log, guest_events
 from kvmha.tools.libvirt.device_changes import DeviceChanges
 from kvmha.tools.libvirt.disk_changes import DiskChanges
+from kvmha.tools.libvirt.limit_changes import LimitChanges
 from kvmha.tools.libvirt.states import guest_state
 from kvmha.tools.qemu import qemu_nbd, qemu_process
 from tests import private_libvirt
@@ -444,6 +445,32 @@ def devices(bench):
     there.lookupByName(WEB1.name).destroy()
 
 
+def limits(bench):
+    """A disk's limits through a copy and a migration. The real libvirt has no cgroups here."""
+    product = LimitChanges(bench.host, URI, lambda: 60.0)
+    xml = rate_limits.with_limits(bench.xml(bench.disk("a.raw") + bench.disk("b.raw", "vdb")), {"iops.vdb": 300})
+
+    def read(uri=URI):
+        return rate_limits.read_limits(Libvirt(bench.host, uri, lambda: 60.0).live_definition(WEB1))
+
+    domain = bench.connection.createXML(xml, 0)
+    yield "started", read()
+    for wanted in ({"iops.vda": 200, "throughput.vda": MIB}, {"iops.vda": 0, "iops.vdb": 0}, {"iops.vda": 10}):
+        product.set_limits(WEB1, wanted)
+        yield "set", read(), domain.XMLDesc(0).count("<iotune")
+    yield "no controller", bench.ask(domain.setSchedulerParametersFlags, {"vcpu_quota": 50_000}, 1)
+    product.start_copy(WEB1, "vda", bench.disk("c.raw"))
+    product.set_copy_speed(WEB1, "vda", 1000)
+    bench.wait(lambda: find_mirror(product.query_running(WEB1), "vda").is_ready)
+    product.pivot(WEB1, "vda")
+    yield "copied", read()
+    there = bench.libvirt.open(bench.peer_uri)
+    flags = bench.libvirt.VIR_MIGRATE_LIVE | bench.libvirt.VIR_MIGRATE_UNSAFE
+    domain.migrate3(there, {"migrate_uri": f"unix://{bench.folder}/memory"}, flags)
+    yield "arrived", read(bench.peer_uri)
+    there.lookupByName(WEB1.name).destroy()
+
+
 def installations(bench):
     """An image that a node lacks at a start or at a migration, and the events that end an installation."""
     host = bench.host
@@ -516,13 +543,16 @@ def two_nodes(folder):
 
 
 @pytest.mark.parametrize(
-    "scenario", [starts_and_ends, nodes_and_files, disks, migrations, copies, shell_agent, devices, installations]
+    "scenario",
+    [starts_and_ends, nodes_and_files, disks, migrations, copies, shell_agent, devices, limits, installations],
 )
 def test_the_played_libvirt_answers_as_the_real_one(scenario, daemons, tmp_path_factory):
     folder = str(tmp_path_factory.mktemp("images"))
     world = two_nodes(folder)
     for node, bridge in itertools.product(world.nodes.values(), ("br0", "br7") * (scenario is devices)):
         node.part(Links).add_bridge(bridge)
+    if scenario is limits:
+        world.nodes["n1"].files.put("/etc/libvirt/qemu.conf", "cgroup_controllers = []\n")
     played = run_played(lambda host, _folder: scenario(Played(host, folder, "qemu+tcp://n2/system")), folder, world)
     with daemons[0]:
         real = list(scenario(Real(Host(), folder, f"{URI}?socket={daemons[1].folder}/run/libvirt/libvirt-sock")))

@@ -1,4 +1,4 @@
-"""The binding's calls that change a running guest's media, network interfaces and first boot device."""
+"""The binding's calls that change a running guest's media, network interfaces, limits and first boot device."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from tests.sim.tools.libvirt_constants import libvirtError
 from tests.sim.tools.qemu import Habits, monitor_command
 
 TRAY_S = 5.0
+
+QEMU_CONF = "/etc/libvirt/qemu.conf"
 
 
 def _check_bridge(domain, interface):
@@ -54,6 +56,46 @@ def updateDeviceFlags(domain, xml, flags):
     if new.tag == "disk":
         qemu.add_disk(old)
     domain.write_status()
+    return 0
+
+
+def _set_numbers(holder, tag, numbers):
+    """Set the numbers in a group, which has none that is 0, and is left out without any."""
+    group = libvirt_xml.ensure(holder, tag)
+    for name, number in numbers.items():
+        libvirt_xml.remove_all(group, name)
+        if number:
+            libvirt_xml.ensure(group, name, str(number))
+    if not len(group):
+        holder.remove(group)
+
+
+@call(virDomain, step=True)
+def setBlockIoTune(domain, target, parameters, _flags):
+    """Only the definition changes: a played guest has no rate."""
+    disk = domain.wait_for_job().definition.find(f"devices/disk/target[@dev='{target}']/..")
+    _set_numbers(disk, "iotune", parameters)
+    domain.write_status()
+    return 0
+
+
+@call(virDomain, step=True)
+def setSchedulerParametersFlags(domain, parameters, _flags):
+    definition = domain.wait_for_job().definition
+    files = domain.daemon.node.files
+    if files.find(QEMU_CONF) and b"cgroup_controllers = []" in files.read(QEMU_CONF):
+        raise libvirtError("OPERATION_INVALID", "cgroup CPU controller is not mounted")
+    _set_numbers(definition, "cputune", {"quota": parameters["vcpu_quota"]})
+    domain.write_status()
+    return 0
+
+
+@call(virDomain, step=True)
+def setInterfaceParameters(domain, mac, parameters, _flags):
+    """Only with the rates that the interface has, which repair tc's rules."""
+    interface = domain.wait_for_job().definition.find(f"devices/interface/mac[@address='{mac}']/..")
+    rates = {f"{rate.tag}.average": int(rate.get("average")) for rate in interface.findall("bandwidth/*")}
+    assert rates == {name: rate for name, rate in parameters.items() if rate}
     return 0
 
 

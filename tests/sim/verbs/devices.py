@@ -1,8 +1,9 @@
-"""kvmha guest cdrom and nic, and the snapshot that brings a definition back."""
+"""kvmha guest cdrom and nic, limits, and the snapshot that brings a definition back."""
 
 from __future__ import annotations
 
-from kvmha.tools.domain import boot_order, drives, interfaces
+from kvmha.policy.guests.rate_limits import summarize
+from kvmha.tools.domain import boot_order, drives, interfaces, rate_limits
 from tests.sim import clusters
 from tests.sim.driver import Case
 from tests.sim.guests import DROP, REWIND, STOP
@@ -59,6 +60,11 @@ def has_bridges(**bridges):
     )
 
 
+def has_limits(**wanted):
+    """Tell that gw and its definition have these limits, and no others."""
+    return lambda world: all(summarize(rate_limits.read_limits(xml)) == wanted for xml in read_both(world))
+
+
 @clusters.stored
 def to_boot_once():
     """Return the world in which gw is stopped, and is to boot from its drive."""
@@ -87,6 +93,7 @@ def is_as_before(world):
 
 
 CASES = [
+    Case("guest set gw limits.iops=200 limits.cpu=50%", has_limits(iops="200", cpu="50%"), with_devices, points=6),
     Case(f"guest cdrom gw {DRIVERS}", has_media(DRIVERS), with_devices, points=5),
     Case("guest cdrom gw --eject", has_media(""), with_devices, points=5),
     Case(f"guest nic gw add br1 mac={NEW}", has_bridges(first="br0", second="br0", new="br1"), with_devices, points=6),

@@ -388,7 +388,8 @@ FLOATING_IP = (
     Field(
         name="follows",
         parse=parsers.xml_id,
-        help="The guest whose node the address is always on. Not together with prefers.",
+        help="The guest whose node the address is always on. It stays an address of that host: a bridged guest needs "
+        "none. Not together with prefers.",
         expects="the name of a guest",
     ),
     MAY_RUN_ON,
