@@ -3735,3 +3735,11 @@ last-room-of-a-pool:
   instead: 'pass'
   tests:
     - sim/test_last_capacity.py::test_a_disk_is_not_reserved_in_the_room_that_another_one_has_taken_since_its_plan
+
+last-memory:
+  harm: two commands at once take the last capacity, and a guest stays down after the loss of a node
+  file: actions/admission/room_check.py
+  text: 'refuse(find_objections(host, change.replace(before=before, after=cib.format_tree(root))))'
+  instead: 'pass'
+  tests:
+    - sim/test_last_capacity.py::test_a_command_is_refused_in_its_transaction_if_another_one_has_taken_the_last_memory

@@ -2,15 +2,50 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
+from kvmha.actions.admission import room_check
 from kvmha.actions.pools.cluster_pools import ClusterPools
 from kvmha.tools.pacemaker.cib import pool_disks
 from tests.sim import clusters
+from tests.sim.guests import STOP
 from tests.sim.moments import held, held_at_call
+from tests.sim.verbs.devices import type_lines
 from tests.sim.verbs.guests import IMAGE, find_root, with_files
 
 SMALL = f"memory=1G vcpu=1 network=none disk=16M pool=one image={IMAGE}"
+LARGE = SMALL.replace("1G", "20G")
+
+
+@clusters.stored
+def with_memory_for_one():
+    """Return the three nodes, which can take one more guest of 20 GiB; db1 is stopped, and has that size."""
+    world = with_files()
+    files = world.nodes["n1"].files
+    files.put("/root/new1.xml", files.read("/root/new1.xml").replace(b">1024<", b">20480<"))
+    world.guests.allow("db1", STOP)
+    type_lines(world, f"guest create big1 {LARGE}", "guest stop db1", "guest set db1 memory=20G")
+    return world
+
+
+@pytest.mark.parametrize(
+    ("line", "rc"),
+    [
+        ("guest add /root/new1.xml", 2),
+        pytest.param("guest start db1", 2, marks=pytest.mark.in_turns),
+        pytest.param("guest set web1 memory=20G", 2, marks=pytest.mark.in_turns),
+        pytest.param(f"guest create new3 {LARGE}", 1, marks=pytest.mark.in_turns),
+    ],
+)
+def test_a_command_is_refused_in_its_transaction_if_another_one_has_taken_the_last_memory(line, rc):
+    world = with_memory_for_one()
+    with held_at_call(world, line, room_check, "_list_demands") as loser:
+        world.kvmha("n1", f"guest create new2 {LARGE}", rc=0)
+    assert (loser.done.rc, "after a loss" in loser.done.err) == (rc, True), loser.done.err
+    points = json.loads(world.kvmha("n1", "status --json").out)["points"]
+    assert [point["level"] for point in points if point["name"] == "room"] == ["well"]
 
 
 def leave_room_for_one(world, monkeypatch):

@@ -172,10 +172,11 @@ class GuestStore:
             self.write(planned)
 
     def write(self, planned: GuestChange) -> None:
-        """Make a change that is checked. Raises UserError if the guest has changed since."""
+        """Make a change that is checked. Raises UserError if the guest has changed since, or its room is gone."""
+        apply = self.guard_capacity(planned.name, planned.apply) if planned.resource.differences else planned.apply
 
         def edit(root: cib.Element) -> cib.Element:
-            planned.apply(root)
+            apply(root)
             return root
 
         written = self.live.edit(edit)
@@ -320,16 +321,22 @@ class GuestStore:
 
     def find_capacity_objections(self, name: str, after: Document, future_files: Collection[str]) -> Iterable[str]:
         """Return where a change would leave a guest without a node, now or after the loss of one."""
-        planned = room_check.ConfigurationChange(
+        planned = self._describe_change(name).replace(after=after.text, future_files=tuple(future_files))
+        return room_check.find_objections(self.host, planned)
+
+    def guard_capacity(self, name: str, edit: Callable[[cib.Element], object]) -> Callable[[cib.Element], None]:
+        """Return an edit for a guest whose capacity is checked, which refuses if another command has taken that."""
+        return room_check.guard_edit(self.host, self._describe_change(name), edit, self.refuse)
+
+    def _describe_change(self, name: str) -> room_check.ConfigurationChange:
+        return room_check.ConfigurationChange(
             before=self.live.text,
-            after=after.text,
+            after="",
             subject=f"{self.options.command} {name}",
             is_overridden=self.options.is_overridden,
             is_dry_run=self.options.is_dry_run,
-            future_files=tuple(future_files),
             needs_place=self.needs_place,
         )
-        return room_check.find_objections(self.host, planned)
 
 
 @contextlib.contextmanager

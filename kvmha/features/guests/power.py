@@ -170,7 +170,9 @@ class GuestPower:
         after = self._live.document.edited(self._let_run)
         if not self._nodes:
             self._refuse_unmanaged()
+        let_run: Callable[[Element], None] = self._let_run
         if not self._nodes and not self._is_wanted:
+            let_run = self._store.guard_capacity(name, let_run)
             disturbed = safety.find_disturbed(host, name, self._live.text, after.text)
             self._store.refuse((*self._store.find_capacity_objections(name, after, ()), *disturbed))
         choose_disks = self._check_left_disks()
@@ -183,7 +185,7 @@ class GuestPower:
             self._live.edit(choose_disks)
         # First: a guest that may run would be kept from the nodes on which it has failed.
         self._clear_failures(failed)
-        self._live.edit(self._let_run)
+        self._live.edit(let_run)
         if result == "unchanged":
             return PowerChange(guest=name, result=result, node=self._node)
         if result == "started":
