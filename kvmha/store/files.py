@@ -176,6 +176,7 @@ LASTING_DRILL_FAULT = DRILL_FAULT.replace(
     place=f"{LIB}/drill-at-node.json", content="how to revert a fault after a boot"
 )
 JOINING = File(place=f"{LIB}/joining", content="that this host is joining a cluster")
+BEGUN_CHANGE = File(place=f"{LIB}/changing-hosts", content="an unfinished change of the hosts")
 DISK_COPIES = File(
     place=f"{LIB}/set-aside/",
     content="migrations that copy disks",
@@ -219,6 +220,7 @@ ERA_BEGUN = File(place=f"{RUN}/era-begun", content="that this node has accepted 
 JOINED = File(place=f"{RUN}/joined", content="that this node is with others")
 """It gets their configuration in place of its own only when that begins."""
 COLD_START = File(place=f"{RUN}/cold-start", content="what this node waits for before it starts Pacemaker")
+OUTDATED_SBD = File(place=f"{RUN}/outdated-sbd", content="that sbd runs with old settings")
 WATCH_SEEN = File(place=f"{RUN}/watch.seen", content="what the watch was started for")
 WATCH_DONE = File(place=f"{RUN}/watch.done", content="what the watch has finished")
 TIMER_RESTS = File(place=f"{RUN}/", content="until when a timer has nothing to do", suffix=".rest")

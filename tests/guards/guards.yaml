@@ -1139,6 +1139,22 @@ apply-keeps-by-hand:
   tests:
     - unit/features/apply/test_what_apply_shows.py::test_a_guest_of_guest_add_takes_one_line
 
+addresses-firewall-first:
+  harm: kvmha's own firewall drops a node's new addresses, and no new link connects
+  file: features/apply/host_change.py
+  text: 'host_addresses.open_firewalls(hosts, addresses)'
+  instead: 'pass'
+  tests:
+    - sim/test_new_addresses.py::test_both_addresses_of_a_node_change_while_all_keeps_running
+
+addresses-last-link:
+  harm: the only link that works is removed for its new addresses, and the nodes fence each other
+  file: features/apply/host_change.py
+  text: 'yield from self._links.find_errors()'
+  instead: 'pass'
+  tests:
+    - sim/test_new_addresses.py::test_no_link_is_removed_while_one_that_stays_is_dead
+
 setup-keeps-own-drbd:
   harm: cluster setup replaces the settings of an administrator's running DRBD resources unasked
   file: features/apply/host_preparation.py
@@ -2376,8 +2392,8 @@ way-back-fields:
 setup-lost-guests:
   harm: after a disaster, the old cluster.yaml makes guests without data that stand in the way of the restore
   file: features/apply/cluster_setup.py
-  text: '        _refuse_lost_guests(host, wanted, options)'
-  instead: '        pass'
+  text: '    _refuse_lost_guests(host, wanted, options)'
+  instead: '    pass'
   tests:
     - sim/test_old_description.py::test_it_is_refused_with_the_steps_before_a_host_is_changed
 

@@ -78,7 +78,9 @@ class FreshCluster(Cluster):
     def kvmha(self, *words, ok=(0,), after=0, uncounted="", program=(), node="n1"):
         argv = ("python3", "-c", MORTAL, str(after), uncounted) if after else program or ("kvmha",)
         env = ("env", f"HACLUSTER_PASSWORD={HACLUSTER_PASSWORD}")
-        return self.run(node, *env, *argv, "cluster", *words[:1], YAML, *words[1:], ok=ok, timeout=500)
+        # Nobody has installed the files of these hosts.
+        options = (*words[1:], "--keep-host-files") if words[0] == "apply" else words[1:]
+        return self.run(node, *env, *argv, "cluster", words[0], YAML, *options, ok=ok, timeout=500)
 
     def query(self):
         return self.run("n1", "cibadmin", "--query").out

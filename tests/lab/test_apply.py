@@ -59,8 +59,7 @@ def test_it_was_killed_after_every_step_and_is_what_the_description_says(cluster
     assert set(cluster.settled()) == {"fence-n1", "fence-n2", *cluster.guests, "vip"}
     pids = cluster.pids()
     before = cluster.settle_epoch()
-    # Nobody has installed the files of these hosts.
-    assert "all else matches the description" in cluster.kvmha("apply").out
+    assert "the cluster matches its description" in cluster.kvmha("apply").out
     assert (cluster.configuration().attributes["epoch"], cluster.pids()) == (before, pids)
 
 
@@ -197,7 +196,7 @@ def test_a_node_that_dies_in_the_middle_is_fenced_and_the_change_is_finished(clu
     finally:
         cluster.run("n1", "touch", "/run/let-go")
         cluster.lab.power(other, "on")
-    assert done.rc == 0, done.err
+    assert (done.rc, f"{other}: was lost during this command" in done.out) == (1, True), done.out + done.err
     assert cluster.configuration().resource("web1").params["migration_speed"] == "88"
     cluster.wait("the cluster is well", cluster.is_well)
     assert cluster.settled()["web1"] == (home,)

@@ -62,8 +62,7 @@ def applied(bare):
 def test_the_cluster_is_what_the_description_says(applied):
     assert (applied.to_do(), applied.by_hand()) == ([], [])
     assert set(applied.settled()) == {"fence-n1", "fence-n2", *applied.guests, "vip"}
-    # Nobody has installed the files of these hosts.
-    assert "all else matches the description" in applied.kvmha("apply").out
+    assert "the cluster matches its description" in applied.kvmha("apply").out
 
 
 def test_all_nodes_have_the_same_keys_which_nobody_else_can_read(applied):

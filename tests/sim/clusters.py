@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import functools
 
-from kvmha.cluster.description import cluster_yaml, render
-from kvmha.features.apply.cluster_setup import SURVIVOR_TIMER
+from kvmha.cluster.description import cluster_yaml, node_files, render
+from kvmha.policy.fencing.survivor import TIMER as SURVIVOR_TIMER
 from tests.sim import invariants, silence, stories
 from tests.sim.files import Folder
 from tests.sim.tools import images, timers
@@ -83,6 +83,18 @@ def share_folder(world, names, path=SHARED):
         world.nodes[names[0]].files.make_folders(f"{path}/{name}")
 
 
+def put_host_files(world, text):
+    """Give the hosts of a cluster.yaml what node.sh would, as that takes long. Nothing reads or loads the files."""
+    description = cluster_yaml.parse(text, "cluster.yaml")
+    rendered = render.render(description, "cib")
+    for node in (world.nodes[each.name] for each in description.nodes):
+        node.files.put("/etc/hosts", "127.0.0.1 localhost\n" + rendered["hosts"])
+        for file in node_files.list_node_files(description):
+            is_meant = file.node in (None, node.name) and not file.condition.startswith(("[ -d", "[ -e"))
+            if is_meant and not node.files.find(file.path):
+                node.files.put(file.path, rendered[file.source], file.mode)
+
+
 def start_cluster(world, text):
     """Give the hosts of a cluster.yaml its files, switch them on, apply it, and prove its fencing."""
     if "\nnotify:" not in text:
@@ -91,6 +103,7 @@ def start_cluster(world, text):
     description = cluster_yaml.parse(text, "cluster.yaml")
     files = render.render(description, "cib")
     nodes = [world.nodes[node.name] for node in description.nodes]
+    put_host_files(world, text)
     for node in nodes:
         node.files.put("/root/cluster.yaml", text)
         node.files.put("/etc/corosync/corosync.conf", files["corosync.conf"])

@@ -42,6 +42,7 @@ def described_hosts():
     world.nodes["n1"].files.put(DESCRIPTION, f"{read_description(world)}guests:\n{WEB1}{WEB2}")
     put_config(world, "web1")
     put_config(world, "web2")
+    clusters.put_host_files(world, read_description(world))
     return world
 
 
@@ -49,7 +50,7 @@ def described_hosts():
 def applied():
     world = described_hosts()
     world.kvmha("n1", APPLY, rc=0)
-    # For the hosts' files.
+    # For what it proves.
     world.kvmha("n1", f"cluster setup {DESCRIPTION}", rc=0)
     world.settle()
     return world

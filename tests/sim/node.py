@@ -59,6 +59,8 @@ class Node(Parts):
         """The strips whose outlet for it is off."""
         self.second_link = ()
         """Its address and its name on the cable of DRBD, where the cluster knows that as a link."""
+        self.new_addresses = ()
+        """Those that it has got beside its others."""
         self.has_uplink = True
         """Whether the address behind its name can be reached. corosync and DRBD have a second link."""
         self.site = ""
@@ -95,6 +97,10 @@ class Node(Parts):
     def next_pid(self):
         self._last_pid += 1
         return self._last_pid
+
+    def list_addresses(self):
+        """Return the addresses of its cards, the oldest first."""
+        return (*self.addresses[:1], *self.second_link[:1], *self.new_addresses)
 
     def path_by(self, name, program):
         """Return the path of a program that calls this node by a name or address, for ``World.can_reach``."""

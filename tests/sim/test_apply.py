@@ -229,6 +229,15 @@ def test_a_restart_is_refused_on_a_node_whose_cluster_was_stopped():
     assert list_to_do(world) == []
 
 
+def test_a_stopped_node_is_started_with_the_links_that_the_others_have():
+    world = applied()
+    by_hand(world, "n1", "systemctl stop pacemaker corosync")
+    before = world.nodes["n1"].files.read(corosync_conf.PATH)
+    describe(world, "10.77.0.11", "10.77.0.21")
+    assert "left to do: corosync.conf: node n1.ring0_addr: " in world.kvmha("n1", APPLY, rc=1).out
+    assert [node.files.read(corosync_conf.PATH) for node in world.nodes.values()] == [before, before]
+
+
 def test_a_guest_may_stop_for_good_only_if_it_is_no_longer_described():
     world = applied()
     by_hand(world, "n1", "crm_attribute --node n1 --name standby --update on")
@@ -331,7 +340,7 @@ def test_corosync_takes_over_what_it_can_once_all_nodes_are_there_and_the_rest_i
     before = read_totems(world)
     describe(world, "guests:", "timing: {token: 4000, consensus: 4900}\nproperties: {batch-limit: 4}\nguests:")
     # The device of n1 runs on n2 only, which does not speak against it.
-    out = world.kvmha("n1", APPLY, rc=0).out
+    out = world.kvmha("n1", APPLY, rc=1).out
     assert "n2: offline, gets the configuration when it joins" in out
     assert "left to do: corosync.conf: totem.token: expected 4000 (needs all nodes, and n2 is offline)" in out
     assert (read_totems(world), live(world).records.properties["batch-limit"]) == (before, "4")
@@ -346,8 +355,9 @@ def test_corosync_takes_over_what_it_can_once_all_nodes_are_there_and_the_rest_i
     assert list_to_do(world) == []
     describe(world, "timing: {token: 4000", "network: {crypto_cipher: aes128}\ntiming: {token: 3900")
     message = "left to do: corosync.conf: totem.crypto_cipher: expected aes128 (needs a restart of corosync)"
+    assert "cannot change while corosync runs: totem.crypto_cipher: aes128 (stop" in unchanged(world, APPLY, rc=2)
     for _ in range(2):
-        assert message in world.kvmha("n1", APPLY, rc=0).out
+        assert message in world.kvmha("n1", f"{APPLY} --override", rc=1).out
         assert {totem.value("token") for totem in read_totems(world)} == {"3900"}
 
 
@@ -355,7 +365,8 @@ def test_a_quorum_device_that_a_running_cluster_is_to_have_is_named_with_its_com
     world = applied()
     monkeypatch.setattr(pcs, "is_installed", lambda _host: True)
     describe(world, "guests:", "quorum: {device: {host: 10.77.0.5}}\nguests:")
-    (line,) = [line for line in world.kvmha("n1", APPLY, rc=0).out.splitlines() if line.startswith("left to do")]
+    out = world.kvmha("n1", f"{APPLY} --keep-host-files", rc=1).out
+    (line,) = [line for line in out.splitlines() if line.startswith("left to do")]
     assert line.startswith(
         "left to do: the quorum device: pcs host auth 10.77.0.5 -u hacluster && pcs quorum device add "
     )

@@ -25,6 +25,8 @@ pytestmark = [
 
 EITHER_HOST = pytest.mark.parametrize(("lost", "left"), [("n1", "n2"), ("n2", "n1")])
 
+APPLY_ALONE = f"cluster apply {DESCRIPTION} --keep-host-files"
+
 
 def list_alerts(world):
     entries = (entry for node in world.nodes.values() for entry in node.log)
@@ -178,7 +180,7 @@ def test_setup_adds_both_below_running_guests_and_only_once():
     world = mains.install_packages(mains.with_controllers())
     state = invariants.describe_state(world)
     assert "would restart corosync and Pacemaker on n2" in world.kvmha("n1", f"{SETUP} --dry-run", rc=0).out
-    assert "kvmha cluster setup cluster.yaml starts sbd" in world.kvmha("n1", f"cluster apply {DESCRIPTION}", rc=2).err
+    assert "kvmha cluster setup cluster.yaml starts sbd" in world.kvmha("n1", APPLY_ALONE, rc=2).err
     assert invariants.describe_state(world) == state
     set_up_below_guests(world)
     assert mains.has_watchdogs(world)
@@ -350,7 +352,7 @@ def test_a_node_whose_sbd_fails_returns_without_it_and_nothing_relies_on_the_wat
         world.nodes["n1"].files.remove(sbd.WATCHDOG)
     assert "n1: sbd does not start" in command.done.err
     assert not mains.is_in_maintenance(world)
-    assert "sbd does not run" in world.kvmha("n1", f"cluster apply {DESCRIPTION}", rc=2).err
+    assert "sbd does not run" in world.kvmha("n1", APPLY_ALONE, rc=2).err
     sbd.install(world.nodes["n1"])
     set_up_below_guests(world)
     assert mains.has_watchdogs(world)

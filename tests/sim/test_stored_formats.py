@@ -203,7 +203,7 @@ def test_nothing_that_a_release_has_written_is_changed_by_hand(name):
     world = boot(name)
     node = next(iter(world.nodes))
     drift.save_shown(world, node)
-    out = world.kvmha(node, f"cluster apply {drift.SHOWN}", rc=0).out
+    out = world.kvmha(node, f"cluster apply {drift.SHOWN} --keep-host-files", rc=0).out
     assert [line for line in out.splitlines() if "by hand" in line] == []
     drift.check_shown(world, node)
 
@@ -213,7 +213,7 @@ def test_apply_takes_notify_from_the_disks_that_verbs_of_0_3_have_made():
     world = boot("4-pair")
     clones = [each.id for each in read_cib(world).resources if each.meta.get("notify") == "true"]
     assert clones
-    out = world.kvmha("n1", "cluster apply /root/cluster.yaml", rc=0).out
+    out = world.kvmha("n1", "cluster apply /root/cluster.yaml --keep-host-files", rc=0).out
     assert (f"clone {clones[0]}: meta.notify true -> (unset)" in out, "by hand" in out) == (True, False)
     assert [each.id for each in read_cib(world).resources if "notify" in each.meta] == []
     assert len(list_boots(world)) == 1
@@ -227,7 +227,7 @@ def test_a_rendered_probe_becomes_its_address_and_is_no_change_by_hand(name):
     world = boot(name)
     params = read_cib(world).resource("web1").params
     assert (params.get("monitor_scripts"), params["service_probe"]) == (None, "http://10.77.0.51:80/health")
-    world.kvmha("n1", "cluster apply /root/cluster.yaml", rc=0)
+    world.kvmha("n1", "cluster apply /root/cluster.yaml --keep-host-files", rc=0)
     assert read_cib(world).resource("web1").params["service_probe"] == "http://10.77.0.51/health"
 
 

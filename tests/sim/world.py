@@ -265,7 +265,9 @@ class World(Parts):
 
     def find_node(self, name):
         """Return the node with this name or address, or None."""
-        by_address = (node for node in self.nodes.values() if name in node.addresses + node.second_link)
+        by_address = (
+            node for node in self.nodes.values() if name in node.addresses + node.second_link + node.new_addresses
+        )
         return self.nodes.get(name) or next(by_address, None) or self.nodes.get(name.partition(".")[0])
 
     def can_reach(self, one, other, path=""):

@@ -15,7 +15,10 @@ if TYPE_CHECKING:
 FLAVOURS = ("pcs", "crmsh", "cib")
 """The tools that can set a cluster up; the first two also have commands that change one."""
 
-SETUP_CODES = "Exit code 0: done; 1: a step failed, a resource does not run, or fencing does not answer; 2: refused."
+SETUP_CODES = (
+    "Exit code 0: done; "
+    "1: a step failed, work is left, a resource does not run, or fencing does not answer; 2: refused."
+)
 
 
 def add(subparsers: Any) -> None:
@@ -200,9 +203,8 @@ def _add_apply(verbs: Any) -> None:
         "diff",
         help="show how the running cluster differs from its description",
         description="Show what kvmha cluster apply would change on the cluster of this node, also as commands, and "
-        "the changes made there by hand, which it would keep. Host files that differ are named too: kvmha cluster "
-        "setup installs them, and they do not change the exit code. Exit code 0: nothing would change; 1: "
-        "something would; 2: bad input.",
+        "the changes made there by hand, which it would keep. Host files that differ are named too, and do not "
+        "change the exit code. Exit code 0: nothing else would change; 1: something would; 2: bad input.",
     )
     _add_arguments(diff)
     diff.add_argument("--json", action="store_true", help="print the differences as JSON")
@@ -223,12 +225,15 @@ def _add_apply(verbs: Any) -> None:
         help="set the cluster up, or change it to match its description",
         description="Set the cluster up, or change the running one to match cluster.yaml. Fencing comes before "
         "guests; changes made by hand are kept; nothing restarts without --allow-restart. An interrupted run "
-        "continues when it is started again. Host files that differ are only named: kvmha cluster setup installs them. "
-        "Run it as root on a node; set HACLUSTER_PASSWORD the first time. Exit "
-        "code 0: done; 1: it failed, or a resource does not run; 2: bad input, or refused.",
+        "continues when it is started again. On a running cluster it also changes the hosts' files, addresses and "
+        "certificates, by root's ssh. Run it as root on a node; set HACLUSTER_PASSWORD the first time. Exit code 0: "
+        "the cluster matches the file; 1: it failed, work is left, a node was lost, or a resource does not run; 2: bad "
+        "input, or refused.",
     )
-    _add_arguments(verb)
-    _add_permissions(verb)
+    add_setup_arguments(verb)
+    verb.add_argument(
+        "--keep-host-files", action="store_true", help="change only the cluster's configuration, and no file of a host"
+    )
     verb.add_argument("--force", action="store_true", dest="override_check", help=argparse.SUPPRESS)
     verb.set_defaults(handler=_apply_description, flavour=None)
 

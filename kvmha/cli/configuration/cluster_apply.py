@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import functools
 import json
+import os
 import shlex
 import sys
 from collections.abc import Iterator, Sequence
@@ -15,6 +16,7 @@ from kvmha.features.apply.apply_description import Applied, apply_file, plan_des
 from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
 from kvmha.features.apply.apply_steps import ApplyOptions
 from kvmha.features.apply.host_files import HostFiles
+from kvmha.features.apply.host_preparation import CertificateOptions
 from kvmha.host import Host
 from kvmha.policy.cluster.secret_names import hide_addresses
 from kvmha.record import plain
@@ -36,7 +38,7 @@ def print_differences(args: argparse.Namespace, host: Host) -> int:
         print(json.dumps(_plan_as_json(host, wanted, plan, args.flavour) | _files_as_json(args, files)))
     else:
         _print_plan(args, host, wanted, plan, files)
-    has_drift = args.strict and (plan.comparison.by_hand() or files.differing)
+    has_drift = args.strict and (plan.comparison.by_hand() or files.need_work)
     return DIFFERENT if plan.to_do() or has_drift else 0
 
 
@@ -53,6 +55,12 @@ def chosen_options(args: argparse.Namespace, report: ChangeReport) -> ApplyOptio
     )
 
 
+def chosen_certificates(args: argparse.Namespace) -> CertificateOptions:
+    """Return where the certificates are."""
+    folder = os.path.abspath(args.certificates or os.path.join(os.path.dirname(args.description), "certificates"))
+    return CertificateOptions(folder=folder, replaces_all=args.replace_certificates)
+
+
 def apply_description(args: argparse.Namespace, host: Host) -> int:
     """Check the plan, and carry it out. Raises UserError if it is refused."""
     report = start_report(args)
@@ -63,15 +71,14 @@ def apply_description(args: argparse.Namespace, host: Host) -> int:
         elif args.dry_run:
             report.finish(**_plan_as_json(host, wanted, plan, args.flavour), **_files_as_json(args, files))
 
+    options = chosen_options(args, report).replace(keeps_host_files=args.keep_host_files)
     try:
-        result = apply_file(host, args.description, chosen_options(args, report), show_plan)
+        result = apply_file(host, args.description, options, chosen_certificates(args), show_plan)
     except apply_steps.ApplyError as error:
         print(f"kvmha: {error}", file=sys.stderr)
         return FAILED
     if result.applied is not None:
-        files = result.files
-        more = _files_as_json(args, files)
-        return print_applied(result.plan, result.applied, report, _install_command(args, files), **more)
+        return print_applied(result.plan, result.applied, report, **_files_as_json(args, result.files))
     if result.refusal:
         report.step("would be refused: " + result.refusal)
     elif not args.json:
@@ -79,23 +86,19 @@ def apply_description(args: argparse.Namespace, host: Host) -> int:
     return DIFFERENT if result.plan.to_do() else 0
 
 
-def print_applied(
-    plan: ApplyPlan, applied: Applied, report: ChangeReport, install_command: str = "", **more: object
-) -> int:
+def print_applied(plan: ApplyPlan, applied: Applied, report: ChangeReport, **more: object) -> int:
     """Print what is left, and return the exit code; ``more`` are further keys of the JSON."""
     done = [difference.item.id for difference in plan.to_do()]
     kept = [difference.item.id for difference in plan.comparison.by_hand()]
     if not report.is_json:
         for line in applied.manual_steps:
             print(f"left to do: {line}")
-        if install_command:
-            print(f"left to do: install the host files that differ: {install_command}")
-        is_whole = not applied.manual_steps and not kept and not install_command
+        is_whole = not applied.manual_steps and not kept
         print("the cluster matches its description" if is_whole else "all else matches the description")
     report.finish(applied=done, kept=kept, left=applied.manual_steps, down=applied.stopped, **more)
     for resource in applied.stopped:
         print(f"kvmha: {resource.name}: not running: {resource.said}", file=sys.stderr)
-    return FAILED if applied.stopped else 0
+    return 0 if applied.is_complete else FAILED
 
 
 def _list_commands(host: Host, wanted: WantedCluster, plan: ApplyPlan, flavour: str | None) -> list[str]:
@@ -122,7 +125,7 @@ def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, pla
         print("nothing was applied here before: every difference counts as made by hand (--overwrite all replaces it)")
     for place in plan.comparison.unread:
         print(f"not compared: {place}")
-    for line in _file_lines(args, files):
+    for line in _file_lines(files):
         print(line)
     for action in plan.disturbed:
         print(f"this causes: {difference_lines.format_effect(action)}")
@@ -131,17 +134,17 @@ def _print_plan(args: argparse.Namespace, host: Host, wanted: WantedCluster, pla
         print("as commands:")
         for line in lines:
             print("    " + line)
-    if not plan.to_do() and not plan.comparison.by_hand() and not files.differing:
+    if not plan.to_do() and not plan.comparison.by_hand() and not files.need_work:
         print("no differences")
 
 
-def _file_lines(args: argparse.Namespace, files: HostFiles) -> Iterator[str]:
-    """Yield each host file that differs with its nodes, the command that installs them, and what is not known."""
+def _file_lines(files: HostFiles) -> Iterator[str]:
+    """Yield each host file that differs with its nodes, and what is not known."""
     for path in sorted({path for paths in files.differing.values() for path in paths}):
         nodes = ", ".join(node for node, paths in files.differing.items() if path in paths)
         yield f"host file differs on {nodes}: {path}"
-    if files.differing:
-        yield f"apply installs no host files; this command does: {_install_command(args, files)}"
+    if files.begun:
+        yield with_remedy("a change of the hosts is unfinished", "apply this cluster.yaml, or the one before")
     for node, reason in files.unknown.items():
         yield with_remedy(
             f"not compared: host files of {node}: {reason}",
@@ -153,7 +156,7 @@ def _file_lines(args: argparse.Namespace, files: HostFiles) -> Iterator[str]:
 
 def _install_command(args: argparse.Namespace, files: HostFiles) -> str:
     """Return the command that installs the host files; nothing if none differs."""
-    return shlex.join(("kvmha", "cluster", "setup", args.description)) if files.differing else ""
+    return shlex.join(("kvmha", "cluster", "apply", args.description)) if files.differing else ""
 
 
 def _files_as_json(args: argparse.Namespace, files: HostFiles) -> dict[str, object]:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import functools
-import os
 import sys
 from collections.abc import Callable
 
@@ -30,10 +29,8 @@ def join_node(args: argparse.Namespace, host: Host) -> int:
 
 def _run(args: argparse.Namespace, work: Callable[[ApplyOptions, CertificateOptions], SetupResult]) -> int:
     report = start_report(args)
-    folder = os.path.abspath(args.certificates or os.path.join(os.path.dirname(args.description), "certificates"))
-    certificates = CertificateOptions(folder=folder, replaces_all=args.replace_certificates)
     try:
-        result = work(cluster_apply.chosen_options(args, report), certificates)
+        result = work(cluster_apply.chosen_options(args, report), cluster_apply.chosen_certificates(args))
     except ApplyError as error:
         print(f"kvmha: {error}", file=sys.stderr)
         return cluster_apply.FAILED

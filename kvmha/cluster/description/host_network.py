@@ -60,11 +60,16 @@ def is_ups_server(node: Node, ups: str) -> bool:
     return server in node.addresses or is_same_node(server, node.name.lower())
 
 
-def firewall_ports(description: ClusterDescription) -> tuple[dict[int, list[str]], Ports, Ports]:
-    """Return the nodes' addresses by IP version, and the TCP and UDP ports that are only for them."""
-    addresses = [
-        address for node in description.nodes for address in (*node.addresses, node.migration_address) if address
-    ]
+def list_node_addresses(description: ClusterDescription) -> list[str]:
+    """Return the addresses of all nodes, those for migrations too."""
+    return [address for node in description.nodes for address in (*node.addresses, node.migration_address) if address]
+
+
+def firewall_ports(
+    description: ClusterDescription, more: Iterable[str] = ()
+) -> tuple[dict[int, list[str]], Ports, Ports]:
+    """Return the nodes' addresses, with ``more``, by IP version, and the TCP and UDP ports that are only for them."""
+    addresses = [*list_node_addresses(description), *more]
     links = len(description.nodes[0].addresses)
     last = COROSYNC_PORT + links - 1
     udp: Ports = [(f"{COROSYNC_PORT}-{last}" if links > 1 else str(COROSYNC_PORT), "corosync, a port for each link")]

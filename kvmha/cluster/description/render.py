@@ -10,6 +10,7 @@ import functools
 import os
 import re
 from collections import Counter
+from collections.abc import Iterable
 
 import jinja2
 
@@ -44,6 +45,8 @@ FLAVOURS = {
 """By tool that can load the configuration into a cluster, the files that only this tool needs."""
 
 COMMON_FILES = ("README.md", "cib.xml", "corosync.conf", "hosts", "node.sh", "libvirt/setup.sh")
+
+FIREWALL = "nftables/kvmha.nft"
 
 SECRET_FILES = ("cib.xml", "cib.crm", "cib.sh", "notify.json")
 """These hold the passwords of the fence devices, and of the recipients of alerts."""
@@ -91,6 +94,12 @@ def _render_parts(description: ClusterDescription, configured: Configuration) ->
 def render_corosync_conf(description: ClusterDescription) -> str:
     """Return the wanted corosync.conf."""
     return Templates(description).render("corosync.conf")
+
+
+def render_open_firewall(description: ClusterDescription, addresses: Iterable[str]) -> str:
+    """Return the firewall's table for a change of addresses: it admits these too, and DRBD between any two."""
+    members, _tcp, _udp = firewall_ports(description, sorted(addresses))
+    return Templates(description).render(FIREWALL, members=members, link_addresses=[])
 
 
 def file_mode(name: str) -> int:

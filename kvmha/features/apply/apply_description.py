@@ -24,11 +24,12 @@ from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import stopped_resources
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import ObjectionsError, UserError
-from kvmha.features.apply import apply_plan, apply_steps, drbd_ties, host_files, kept_secrets, lost_guests
+from kvmha.features.apply import apply_plan, apply_steps, drbd_ties, host_change, host_files, kept_secrets, lost_guests
 from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
 from kvmha.features.apply.apply_steps import ApplyOptions
 from kvmha.features.apply.described_definitions import read_definitions
 from kvmha.features.apply.host_files import HostFiles
+from kvmha.features.apply.host_preparation import CertificateOptions, HostPreparation, refuse
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.cluster.claims import CHANGE, CONTROL
@@ -37,7 +38,7 @@ from kvmha.record import Record
 from kvmha.remedy import advise, join, with_remedy
 from kvmha.store import decision_journal
 from kvmha.tools import drbd
-from kvmha.tools.pacemaker import cib
+from kvmha.tools.pacemaker import cib, crm_mon
 from kvmha.tools.pacemaker.cib import definition_changes, pool_disks
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 from kvmha.tools.pacemaker.cib.difference import CHANGE as CHANGED
@@ -50,6 +51,34 @@ class Applied(Record):
     manual_steps: tuple[str, ...]
     stopped: tuple[StoppedResource, ...]
     """What should run and does not."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether nothing is left to do, and all runs."""
+        return not self.manual_steps and not self.stopped
+
+    def with_left(self, *steps: str) -> Applied:
+        """Return the same with more that is left to do."""
+        return self.replace(manual_steps=(*self.manual_steps, *steps))
+
+
+class NodeLosses:
+    """Tells which nodes the cluster has lost since this was made."""
+
+    def __init__(self, host: Host, wanted: WantedCluster) -> None:
+        self._live = LiveCluster(host, timeout=wanted.query_timeout_s)
+        self._before = self._live.try_status()
+
+    def list_lost(self) -> Iterator[str]:
+        """Yield a line for each node that was online, and is not, or has been fenced meanwhile."""
+        before = self._before
+        if before is None or (after := self._live.refresh().try_status()) is None:
+            return
+        for name in (node.name for node in before.nodes if node.is_online):
+            node = after.node(name)
+            is_fenced = not {*after.losses_of_power(name)} <= {*before.losses_of_power(name)}
+            if is_fenced or (node is not None and not node.is_online):
+                yield with_remedy(f"{name}: was lost during this command", "see " + advise("kvmha status"))
 
 
 class ApplyResult(Record):
@@ -64,21 +93,85 @@ class ApplyResult(Record):
 
 
 def apply_file(
-    host: Host, path: str, options: ApplyOptions, show_plan: Callable[[WantedCluster, ApplyPlan, HostFiles], None]
+    host: Host,
+    path: str,
+    options: ApplyOptions,
+    certificates: CertificateOptions,
+    show_plan: Callable[[WantedCluster, ApplyPlan, HostFiles], None],
 ) -> ApplyResult:
     """Make the cluster match the cluster.yaml at a path. Raises UserError, ApplyError, CommandError."""
     with operate(host, "cluster apply", is_dry_run=options.is_dry_run) as operation:
         wanted, plan = plan_description(host, path, options.overwrite)
         files = host_files.compare_files(host, wanted.description)
+        may_change_hosts = plan.is_there and not files.unknown and not options.keeps_host_files
+        changes_hosts = may_change_hosts and host_change.is_due(host, wanted, plan, files, certificates)
+        if changes_hosts and plan.refused:
+            plan = plan_wanted(host, wanted.replace(starts_services=True), options.overwrite)
         show_plan(wanted, plan, files)
-        refusal = find_refusal(host, wanted, plan, options)
-        if options.is_dry_run:
-            return ApplyResult(plan=plan, files=files, refusal=refusal)
-        if refusal:
-            raise UserError(refusal)
-        applied = carry_out(host, wanted, plan, options)
-        operation.end(int(bool(applied.stopped)))
+        refuse_check_errors(wanted, options)
+        losses = NodeLosses(host, wanted)
+        try:
+            if plan.is_there:
+                host_change.refuse_fixed_fields(host, wanted, plan, files, options, path)
+            if changes_hosts:
+                applied = _apply_with_hosts(host, wanted, plan, files, options, certificates, path)
+            else:
+                applied = _apply_alone(host, wanted, plan, files, options, path)
+        except UserError as error:
+            if not options.is_dry_run:
+                raise
+            return ApplyResult(plan=plan, files=files, refusal=str(error))
+        if applied is not None:
+            applied = applied.with_left(*losses.list_lost())
+            operation.end(int(not applied.is_complete))
         return ApplyResult(plan=plan, files=files, applied=applied)
+
+
+def _apply_alone(
+    host: Host, wanted: WantedCluster, plan: ApplyPlan, files: HostFiles, options: ApplyOptions, path: str
+) -> Applied | None:
+    """Make the cluster, or change only its configuration; return None after a dry run."""
+    if plan.is_there:
+        host_change.refuse_without_hosts(plan, files, keeps_files=options.keeps_host_files)
+    if refusal := find_refusal(host, wanted, plan, options):
+        raise UserError(refusal)
+    left = () if options.keeps_host_files else host_change.list_left(files, path)
+    return None if options.is_dry_run else carry_out(host, wanted, plan, options).with_left(*left)
+
+
+def _apply_with_hosts(
+    host: Host,
+    wanted: WantedCluster,
+    plan: ApplyPlan,
+    files: HostFiles,
+    options: ApplyOptions,
+    certificates: CertificateOptions,
+    path: str,
+) -> Applied | None:
+    """Change the hosts, and then the cluster's configuration; return None after a dry run."""
+    if refusal := find_refusal(host, wanted, plan, options.replace(is_dry_run=True)):
+        raise UserError(refusal)
+    hosts = HostPreparation(host, wanted.description, options)
+    hosts.refuse_foreign()
+    refuse(host_change.membership_errors(hosts, path))
+    with hosts.hold_lock():
+        change = host_change.HostChange(hosts, wanted, plan, files)
+        change.run(certificates)
+        if options.is_dry_run:
+            return None
+        _plan, applied = apply_after_hosts(host, wanted, options)
+        if not change.test_new_alerts():
+            applied = applied.with_left("not all test alerts have arrived (correct notify, then run this again)")
+        return applied.with_left(*change.finish(path))
+
+
+def apply_after_hosts(host: Host, wanted: WantedCluster, options: ApplyOptions) -> tuple[ApplyPlan, Applied]:
+    """Apply a description to a running cluster whose hosts have just been changed. Raises ApplyError."""
+    plan = plan_wanted(host, wanted, options.overwrite)
+    reason = find_refusal(host, wanted, plan, options) if plan.is_there else crm_mon.NO_CLUSTER
+    if reason:
+        raise apply_steps.ApplyError("the hosts are set up, but the description is not applied: " + reason)
+    return plan, carry_out(host, wanted, plan, options)
 
 
 def plan_description(host: Host, path: str, overwrite: Iterable[str]) -> tuple[WantedCluster, ApplyPlan]:

@@ -9,7 +9,7 @@ from kvmha.cluster.description import primary_role, render
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.features.apply import command_changes, corosync_items, drbd_ties
+from kvmha.features.apply import begun_change, command_changes, corosync_items, drbd_ties
 from kvmha.features.apply.parameter_meaning import is_same_parameter
 from kvmha.features.apply.stored_settings import find_differences
 from kvmha.host import CommandError, Host
@@ -158,11 +158,11 @@ def compare(host: Host, wanted: WantedCluster, live: cib.Cib, overwrite: Collect
     # The first comparison tells which guests stay.
     comparison = compare_with(wanted.cib())
     complete, staying = command_changes.complete(wanted.document, wanted.description, live, comparison)
-    if complete is wanted.document and not comparison.by_hand():
-        return comparison
-    items = command_changes.list_written(live)
-    written = None if items is None else differences.Written(items=items, staying=staying)
-    return compare_with(complete.records, written=written)
+    if complete is not wanted.document or comparison.by_hand():
+        items = command_changes.list_written(live)
+        written = None if items is None else differences.Written(items=items, staying=staying)
+        comparison = compare_with(complete.records, written=written)
+    return corosync_items.with_begun(comparison, begun_change.read_fields(host))
 
 
 def make_plan(
@@ -233,6 +233,8 @@ def _remove_status(root: Element) -> None:
 
 def _refuse_unknown_items(comparison: Comparison, overwrite: Collection[str]) -> None:
     item_ids = {difference.item.id for difference in comparison.by_hand()} | {differences.ALL}
+    # Its links are changed before all else.
+    item_ids.add(corosync_items.ID)
     item_ids |= {difference.item.id for difference in comparison.to_do()}
     for name in overwrite:
         if name not in item_ids:

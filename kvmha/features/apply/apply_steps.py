@@ -50,6 +50,8 @@ class ApplyOptions(Record):
     """Objections of the nodes, and a lack of room, stop nothing."""
     overrides_check: bool = False
     """Errors of kvmha cluster check, another DRBD, and fence devices that do not work stop nothing."""
+    keeps_host_files: bool = False
+    """The hosts' files are left to somebody else."""
     is_dry_run: bool = False
 
 

@@ -9,13 +9,14 @@ from __future__ import annotations
 import ipaddress
 import os
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.description.host_network import certificate_names
 from kvmha.errors import UserError, cannot_read
 from kvmha.features.apply.apply_steps import ApplyError
-from kvmha.features.apply.host_survey import INSTALL_MARK, HostSurvey
+from kvmha.features.apply.host_survey import AUTHORITY as INSTALLED_AUTHORITY
+from kvmha.features.apply.host_survey import CERTIFICATE, INSTALL_MARK, HostSurvey
 from kvmha.features.apply.root_shell import RootShell
 from kvmha.host import CommandError, Host
 from kvmha.policy.hosts import early_warnings
@@ -99,6 +100,25 @@ def plan_certificates(
     problem = f"certificates end within {early_warnings.WARNING_DAYS[0]} days, and are not renewed"
     remedy = f"put their authority's key at {folder}/{KEY}; if it is lost, {REPLACE_ALL}"
     return plan.replace(warning=about(", ".join(ending), f"{problem} ({remedy})"))
+
+
+def is_renewal_due(host: Host, folder: str) -> bool:
+    """Tell whether this host has a certificate with an end, and the folder a key to renew it. Raises UserError."""
+    if not host.exists(f"{folder}/{KEY}"):
+        return False
+    has_end = not all(each.is_timeless for each in x509.parse(_read(host, CERTIFICATE)))
+    return has_end or _is_renewable(_read(host, INSTALLED_AUTHORITY))
+
+
+def find_name_errors(
+    host: Host, description: ClusterDescription, surveys: Mapping[str, HostSurvey], plan: CertificatePlan
+) -> Iterator[str]:
+    """Yield the hosts that keep a certificate without their described names and addresses."""
+    names = certificate_names(description) if description.migration.transport == "tls" else {}
+    for node in (node for node in names if node not in plan.receivers):
+        if not _covers(host, surveys[node].certificate, names[node]):
+            remedy = f"put their authority's key at {plan.folder}/{KEY}; if it is lost, {REPLACE_ALL}"
+            yield about(node, f"its certificate lacks a new name or address, and cannot be renewed ({remedy})")
 
 
 def _find_receivers(

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import ipaddress
+from collections.abc import Collection, Iterable, Mapping
 
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.corosync.corosync_conf import Section
 from kvmha.tools.pacemaker.cib.configuration_items import COROSYNC, Item
+from kvmha.tools.pacemaker.cib.difference import Comparison, Difference, FieldChange
 
 ID = "corosync.conf"
 
@@ -40,6 +42,21 @@ RELOADED_DEVICE_KEYS = ("heuristics.mode", "heuristics.timeout", "heuristics.exe
 
 MAX_LINKS = 8
 
+NODE = "node "
+"""Begins the fields of a node."""
+
+DEVICE_MODEL = "quorum device.model"
+"""Comes and goes with the quorum device."""
+
+DEVICE_DEFAULTS = {
+    "timeout": "10000",
+    "sync_timeout": "30000",
+    "net.port": "5403",
+    "net.algorithm": "ffsplit",
+    "net.tie_breaker": "lowest",
+}
+"""What holds of a quorum device where a file is silent (corosync-qdevice(8))."""
+
 
 def items(text: str | None) -> dict[str, Item]:
     """Return the item of a corosync.conf; nothing where there is none. Raises CorosyncConfError."""
@@ -53,6 +70,11 @@ def fields(root: Section) -> dict[str, str]:
     totem = root.section("totem")
     quorum = root.section("quorum")
     values = {f"totem.{key}": value for key, value in totem.values if key not in IGNORED_KEYS}
+    # What a file leaves out differs from nothing that says the same.
+    is_secure = totem.is_yes("secauth")
+    values.setdefault("totem.link_mode", "passive")
+    values.setdefault("totem.crypto_cipher", "aes256" if is_secure else "none")
+    values.setdefault("totem.crypto_hash", "sha256" if is_secure else "none")
     for number, link in enumerate(totem.all("interface")):
         link_number = link.value("linknumber", str(number))
         values.update({f"link {link_number}.{key}": value for key, value in link.values if key != "linknumber"})
@@ -61,6 +83,10 @@ def fields(root: Section) -> dict[str, str]:
         # two_node implies it (votequorum(5)), and pcs does not write it.
         values.setdefault("quorum.wait_for_all", "1")
     device = quorum.section("device")
+    if device.line:
+        values.update({f"quorum device.{key}": value for key, value in DEVICE_DEFAULTS.items()})
+        if device.section("net").value("algorithm", "ffsplit") == "ffsplit":
+            values["quorum device.votes"] = "1"
     values.update({f"quorum device.{key}": value for key, value in device.values})
     for model in device.sections:
         values.update({f"quorum device.{model.name}.{key}": value for key, value in model.values})
@@ -70,11 +96,56 @@ def fields(root: Section) -> dict[str, str]:
     return values
 
 
+def list_changes(differences: Iterable[Difference]) -> list[FieldChange]:
+    """Return the changes of corosync.conf among differences."""
+    return [change for each in differences if each.item.kind == COROSYNC for change in each.fields]
+
+
+def with_begun(comparison: Comparison, begun: Collection[str]) -> Comparison:
+    """Return a comparison in which the fields that an interrupted run has changed do not count as changed by hand."""
+    has_links = any(map(is_address, begun))
+
+    def correct(difference: Difference) -> Difference:
+        own = [each for each in difference.kept if each.field in begun or (has_links and is_address(each.field))]
+        kept = tuple(each for each in difference.kept if each not in own)
+        return difference.replace(fields=(*difference.fields, *own), kept=kept)
+
+    differences = (correct(each) if each.item.kind == COROSYNC else each for each in comparison.differences)
+    return comparison.replace(differences=tuple(differences))
+
+
+def is_address(field: str) -> bool:
+    """Tell whether a field is the address of a node on a link."""
+    return field.startswith(NODE) and corosync_conf.parse_link_number(field.rpartition(".")[2]) is not None
+
+
+def is_name(address: str | None) -> bool:
+    """Tell whether a link has a host name in the place of an address."""
+    try:
+        ipaddress.ip_address(address or "::")
+    except ValueError:
+        return True
+    return False
+
+
+def list_addresses(text: str) -> set[str]:
+    """Return the addresses on all links of a corosync.conf, but no host names. Raises CorosyncConfError."""
+    values = (value for name, value in fields(corosync_conf.parse(text)).items() if is_address(name))
+    return {str(ipaddress.ip_address(value)) for value in values if not is_name(value)}
+
+
+def list_fixed(changes: Mapping[str, str | None]) -> list[str]:
+    """Return those of the changed fields that kvmha cannot give a running corosync, but for those of the nodes."""
+    reloaded = find_reloaded({name: value for name, value in changes.items() if not is_address(name)})
+    prefixes = (NODE, "quorum") if changes.get(DEVICE_MODEL) else (NODE,)
+    return [name for name in changes if name not in reloaded and not name.startswith(prefixes)]
+
+
 def find_reloaded(changes: Mapping[str, str | None]) -> dict[str, str | None]:
     """Return those of the changed fields that corosync reloads while it runs."""
     keys: dict[str, tuple[str, ...]] = {"totem": RELOADED_KEYS}
     # They come and go with the device, and suit one algorithm.
-    if not {"quorum device.model", "quorum device.net.algorithm"} & changes.keys():
+    if not {DEVICE_MODEL, "quorum device.net.algorithm"} & changes.keys():
         keys["quorum device"] = RELOADED_DEVICE_KEYS
     for number in map(str, range(MAX_LINKS)):
         # A link whose addresses are still to be changed may not exist.

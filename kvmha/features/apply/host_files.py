@@ -1,4 +1,4 @@
-"""Compare the hosts' files with those that kvmha cluster setup would install. Nothing is written on any host."""
+"""Compare the hosts' files with those that kvmha cluster apply would install. Nothing is written on any host."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from kvmha.nodes import own_name
 from kvmha.nodes.access import LOGIN_TIMEOUT_S, NodeAccess
 from kvmha.policy.drbd.peer_data import is_same_node
 from kvmha.record import Record
+from kvmha.store.files import BEGUN_CHANGE, FIREWALL_RULES, OUTDATED_SBD
 from kvmha.tools.drbd import shared_secret
 
 HOSTS = "/etc/hosts"
@@ -38,6 +39,9 @@ echo
 echo "{MARK} name $(uname -n)"
 sed 's/#.*//; s/^/{MARK} hosts /' {HOSTS}
 echo
+sed 's/^/{MARK} begun /' {BEGUN_CHANGE.path}
+[ ! -e {OUTDATED_SBD.path} ] || echo "{MARK} outdated-sbd"
+[ ! -e {FIREWALL_RULES.path} ] || echo "{MARK} firewall"
 """
 
 
@@ -49,6 +53,15 @@ class HostFiles(Record):
     """By node that has any, the files that are missing or different."""
     unknown: Mapping[str, str]
     """By node, why some or all of its files were not compared."""
+    begun: frozenset[str] = frozenset()
+    """The lines of the hosts' marks of an unfinished change (``begun_change``)."""
+    outdated_sbd: tuple[str, ...] = ()
+    """The nodes whose sbd has not read its new settings yet."""
+
+    @property
+    def need_work(self) -> bool:
+        """Whether applying the description would change a host."""
+        return bool(self.differing or self.begun)
 
 
 def compare_files(host: Host, description: ClusterDescription) -> HostFiles:
@@ -63,6 +76,8 @@ def compare_files(host: Host, description: ClusterDescription) -> HostFiles:
     rendered = render.render(description)
     differing = {}
     unknown = {}
+    begun = set[str]()
+    outdated_sbd = []
     for node, answer in zip(asked, answers):
         if isinstance(answer, (CommandError, OSError)):
             unknown[node] = str(answer)
@@ -76,7 +91,17 @@ def compare_files(host: Host, description: ClusterDescription) -> HostFiles:
                 differing[node] = paths
             if unread := [path for path, is_same in verdicts.items() if is_same is None]:
                 unknown[node] = f"cannot read {', '.join(unread)}"
-    return HostFiles(here=access.here, differing=differing, unknown=unknown)
+            rows = _list_rows(answer.out)
+            begun |= {" ".join(words) for key, *words in rows if key == "begun"}
+            if ["outdated-sbd"] in rows:
+                outdated_sbd.append(node)
+    return HostFiles(
+        here=access.here, differing=differing, unknown=unknown, begun=frozenset(begun), outdated_sbd=tuple(outdated_sbd)
+    )
+
+
+def _list_rows(answer: str) -> list[list[str]]:
+    return [line.split()[1:] for line in answer.splitlines() if line.startswith(f"{MARK} ")]
 
 
 def make_script(description: ClusterDescription) -> str:
@@ -89,10 +114,12 @@ def judge_files(
     description: ClusterDescription, rendered: Mapping[str, str], answer: str
 ) -> Iterator[tuple[str, bool | None]]:
     """Yield each file of a host's answer, and whether node.sh would leave it as it is; None if it is unreadable."""
-    rows = [line.split()[1:] for line in answer.splitlines() if line.startswith(f"{MARK} ")]
+    rows = _list_rows(answer)
     values = {key: words[0] if words else "" for key, *words in rows}
     known_names = {name for key, *words in rows if key == "hosts" for name in words[1:]}
     yield HOSTS, all(line.split()[1] in known_names for line in rendered["hosts"].splitlines())
+    if "firewall" in values and not description.hosts.firewall:
+        yield FIREWALL_RULES.path, False
     host_name = values["name"]
     node = next((node.name for node in description.nodes if is_same_node(node.name, host_name)), host_name)
     for file in node_files.list_node_files(description):

@@ -64,7 +64,7 @@ def check_ports(
         for node in description.nodes
     }
     begun_at = shell.host.now()
-    blocked = shell.on_each(targets, lambda name: _query_blocked(shell, name, targets[name]))
+    blocked = shell.on_each(targets, lambda name: query_blocked(shell, name, targets[name]))
     # Each side of a blocked link has sent for the whole of TRIAL_S.
     is_sure = 2 * TRIAL_S - (shell.host.now() - begun_at) >= LEAST_OVERLAP_S
     errors = []
@@ -100,7 +100,7 @@ def _list_targets(description: ClusterDescription, node: Node, other: Node, new:
     return {**tcp, **dict.fromkeys(_list_links(node, other) if node in new else (), "corosync")}
 
 
-def _query_blocked(shell: RootShell, node: str, by_host: Mapping[str, Mapping[Target, str]]) -> Sequence[Target]:
+def query_blocked(shell: RootShell, node: str, by_host: Mapping[str, Mapping[Target, str]]) -> Sequence[Target]:
     """Return the targets that a node does not reach; none if it cannot try them."""
     request = Targets(targets=tuple(target for each in by_host.values() for target in each))
     try:

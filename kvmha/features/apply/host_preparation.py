@@ -68,8 +68,21 @@ run() {
     grep -E '^(/etc/|sbd )' said || :
 }
 run node.sh "$@"
-[ $# = 1 ] || run libvirt/setup.sh
+[ $# = 1 ] || [ ! -e libvirt/setup.sh ] || run libvirt/setup.sh
 [ $# = 1 ] || sync --file-system /etc
+"""
+
+PUT_FILE = """\
+set -e
+file=$1
+shift
+mkdir -p "$(dirname "$file")"
+cat >"$file.new"
+chmod 644 "$file.new"
+sync "$file.new"
+mv "$file.new" "$file"
+sync "$(dirname "$file")"
+[ $# = 0 ] || "$@"
 """
 
 # pcs(8) names neither accept_token nor --token; they are for hosts that are set up by programs.
@@ -100,7 +113,7 @@ class HostPreparation:
         self.options = options
         programs = {name for node in self.shell.names for name in host_requirements.list_programs(description, node)}
         self.surveys = host_survey.survey_hosts(self.shell, {*programs, "pcs", *package_names.PROGRAMS})
-        self._files = render.render(description, "cib")
+        self.files = render.render(description, "cib")
         self._new_pools: list[NewPool] = []
 
     def list_hosts(self, state: str) -> list[str]:
@@ -191,30 +204,35 @@ class HostPreparation:
             running_command.note_change()
             self.run_on(bare, REMOVE_PLACEHOLDER)
 
-    def install_files(self, plan: certificates.CertificatePlan) -> None:
-        """Give the hosts their certificates and files, and set libvirt up."""
-        if not self.options.is_dry_run:
-            script = self._files.get("libvirt/certificates.sh", "")
+    def install_files(self, plan: certificates.CertificatePlan | None) -> None:
+        """Give the hosts their files; with a plan also their certificates, and set libvirt up."""
+        if plan is not None and not self.options.is_dry_run:
+            script = self.files.get("libvirt/certificates.sh", "")
             certificates.install_certificates(self.shell, plan, script, self.options.progress)
-        elif plan.receivers:
+        elif plan is not None and plan.receivers:
             self.announce(f"give certificates from {plan.folder} to {', '.join(plan.receivers)}")
         self.announce(f"bring the files of {', '.join(self.shell.names)} up to date")
         arguments = ("--dry-run",) if self.options.is_dry_run else ()
-        for name, output in self.run_on(self.shell.names, RUN_SCRIPTS, *arguments, given=self._pack_files()).items():
+        archive = self._pack_files(("node.sh",) if plan is None else ("node.sh", "libvirt/setup.sh"))
+        for name, output in self.run_on(self.shell.names, RUN_SCRIPTS, *arguments, given=archive).items():
             for line in output.splitlines():
                 self.options.progress(f"    {name}: {line}")
 
-    def _pack_files(self) -> str:
+    def _pack_files(self, scripts: Iterable[str]) -> str:
         """Return the scripts and what they install, as an archive in base64; it has upsmon's and notify's secrets."""
         sources = {file.source for file in node_files.list_node_files(self.description)}
         packed = io.BytesIO()
         with tarfile.open(fileobj=packed, mode="w:gz") as archive:
-            for name in sorted({"node.sh", "hosts", "libvirt/setup.sh", *sources}):
-                content = self._files[name].encode()
+            for name in sorted({"hosts", *scripts, *sources}):
+                content = self.files[name].encode()
                 entry = tarfile.TarInfo(name)
                 entry.size = len(content)
                 archive.addfile(entry, io.BytesIO(content))
         return base64.b64encode(packed.getvalue()).decode()
+
+    def put_file(self, node: str, path: str, text: str, then: Iterable[str] = ()) -> None:
+        """Replace a file that everybody may read, and run the command that makes it hold."""
+        self.shell.run(node, PUT_FILE, path, *then, given=text)
 
     def enable_sbd(self, nodes: Iterable[str]) -> None:
         """Have sbd start with the cluster, if it is described."""

@@ -41,6 +41,7 @@ for unit in corosync corosync-qdevice firewalld pacemaker pcsd sbd; do
 done | tell active
 for program; do command -v "$program" >/dev/null && echo "$program"; done | tell programs
 ip -oneline address | tell addresses
+cat /etc/hosts | tell names
 {{ cat {drbd.MODULE_VERSION} || modinfo --field version drbd; }} | tell drbd
 cat {AUTHORITY} | tell authority
 {{ cd /etc/pki/libvirt && test -s clientcert.pem -a -s private/serverkey.pem -a -s private/clientkey.pem &&
@@ -70,6 +71,8 @@ class HostSurvey(Record):
     active: frozenset[str] = frozenset()
     programs: frozenset[str] = frozenset()
     addresses: frozenset[str] = frozenset()
+    names: str = ""
+    """/etc/hosts."""
     drbd_version: str = ""
     authority: str = ""
     certificate: str = ""
@@ -135,6 +138,7 @@ def parse_survey(node: str, output: str) -> HostSurvey:
         active=frozenset(text["active"].split()),
         programs=frozenset(text["programs"].split()),
         addresses=frozenset(normalize_address(words[3].partition("/")[0]) for words in addresses if len(words) > 3),
+        names=text["names"],
         drbd_version=text["drbd"].strip(),
         authority=text["authority"],
         certificate=text["certificate"],

@@ -23,7 +23,7 @@ from kvmha.remedy import about
 from kvmha.tools import ssh
 from kvmha.tools.corosync import corosync_conf, qdevice_certificates
 from kvmha.tools.drbd import shared_secret
-from kvmha.tools.pacemaker import first_cib
+from kvmha.tools.pacemaker import CIB_FILE, first_cib
 
 CONNECT_TIMEOUT_S = 10
 """Seconds to reach a node for the first time: a new machine may still be busy with its boot."""
@@ -95,16 +95,22 @@ def set_up_cluster(host: Host, wanted: WantedCluster, progress: Callable[[str], 
     other = _first_or_new_key(files.other for files in existing.values())
     for name in names:
         progress(f"configure {name}")
+        # A cluster in use may still run on the other nodes, with the links and the cipher of that file.
+        conf = (existing[name].conf if _has_resources(host) else b"") or wanted.corosync.encode()
         _run_on_node(
             host,
             name,
             WRITE_FILES,
-            given="".join(f"{_encode(content)}\n" for content in (wanted.corosync.encode(), key, other)),
+            given="".join(f"{_encode(content)}\n" for content in (conf, key, other)),
         )
     if wanted.description.uses_drbd:
         _install_drbd_secret(host, names, key)
     first_cib.write(host)
     start_nodes(host, wanted, names, progress)
+
+
+def _has_resources(host: Host) -> bool:
+    return host.exists(CIB_FILE) and "<primitive" in host.read(CIB_FILE)
 
 
 def _install_drbd_secret(host: Host, names: tuple[str, ...], key: bytes) -> None:

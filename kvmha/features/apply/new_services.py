@@ -32,10 +32,18 @@ class NewServices:
         self._restarted = daemon_restart.list_due(hosts)
         self._needs_maintenance = bool(self._restarted or restart_maintenance.read_mark(self._live))
 
+    @property
+    def is_due(self) -> bool:
+        """Whether anything is missing."""
+        return self._adds_device or self._needs_maintenance
+
     @contextlib.contextmanager
-    def claim(self) -> Iterator[None]:
-        """Refuse a cluster that cannot get them now, and keep other commands from its guests. Raises UserError."""
-        if not self._adds_device and not self._needs_maintenance:
+    def claim(self, *, is_needed: bool = False) -> Iterator[None]:
+        """Refuse a cluster that cannot get them now, and keep other commands from its guests. Raises UserError.
+
+        ``is_needed`` asks for the same, for another change that needs all nodes.
+        """
+        if not self.is_due and not is_needed:
             yield
             return
         hosts = self._hosts
@@ -52,9 +60,7 @@ class NewServices:
             if restart_maintenance.is_restarting(shell.access, name):
                 yield f"{name}: still restarts its cluster services (run this again in a minute)"
             elif node is None or not node.is_online or node.is_pending or node.is_unclean:
-                yield with_remedy(
-                    f"{name}: not online, and a new quorum device or sbd needs all nodes", advise("kvmha cluster start")
-                )
+                yield with_remedy(f"{name}: not online, and this change needs all nodes", advise("kvmha cluster start"))
             elif lock.is_held_on(shell.access, name, DRILL_LOCK.path):
                 yield f"{name}: a drill or an update runs there (wait for its end)"
         if self._adds_device:

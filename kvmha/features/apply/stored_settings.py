@@ -19,12 +19,17 @@ GUEST_FIELDS = ("recovery_limit", "boot_time", "dirty_rate")
 """Those that only predictions may use."""
 
 
+def read_applied(live: Cib) -> ClusterDescription | None:
+    """Return the description that was applied last; None if there is none, or it cannot be read."""
+    try:
+        return stored_description.read(live)
+    except UserError:
+        return None
+
+
 def find_differences(wanted: ClusterDescription, live: Cib) -> tuple[Difference, ...]:
     """Return how the settings differ from those that the cluster keeps: those of backups, and the others."""
-    try:
-        applied = stored_description.read(live)
-    except UserError:
-        applied = None
+    applied = read_applied(live)
     if applied is not None:
         # A guest that is not described keeps its own, or is removed as a whole.
         names = {guest.name for guest in wanted.guests}

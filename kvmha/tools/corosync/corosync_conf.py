@@ -178,6 +178,36 @@ def replace_link(text: str, number: str, values: Mapping[str, str | None]) -> st
     return _replace_keys(lines, end + 1, values, "        ")
 
 
+def parse_link_number(key: str) -> int | None:
+    """Return the link of a node's key such as ring0_addr; None for any other key."""
+    number = key.removeprefix("ring").removesuffix("_addr")
+    return int(number) if key == f"ring{number}_addr" and _is_number(number) else None
+
+
+def list_link_numbers(text: str) -> set[int]:
+    """Return the links on which a node has an address. Raises CorosyncConfError."""
+    keys = (key for node in parse(text).section("nodelist").all("node") for key, _value in node.values)
+    return {number for number in map(parse_link_number, keys) if number is not None}
+
+
+def replace_addresses(text: str, links: Mapping[int, Mapping[str, str]]) -> str:
+    """Return the text with only these links, each with the address of every node. Raises CorosyncConfError."""
+    root = parse(text)
+    edits: list[tuple[Section, str]] = [(node, node.value("name")) for node in root.section("nodelist").all("node")]
+    for place, link in enumerate(root.section("totem").all("interface")):
+        if int(link.value("linknumber", str(place))) not in links:
+            edits.append((link, ""))
+    lines = text.splitlines()
+    for section, name in sorted(edits, key=lambda edit: -edit[0].line):
+        end = _find_end(lines, section.line)
+        if section.name == "interface":
+            del lines[section.line - 1 : end + 1]
+            continue
+        kept = [line for line in lines[section.line : end] if parse_link_number(line.partition(":")[0].strip()) is None]
+        lines[section.line : end] = kept + [f"        ring{each}_addr: {links[each][name]}" for each in sorted(links)]
+    return "\n".join(lines) + "\n"
+
+
 def asks_for_data(root: Section) -> bool:
     """Tell whether the quorum device votes against a node that lacks current data, and only while it does."""
     device = root.section("quorum").section("device")

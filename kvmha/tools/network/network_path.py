@@ -46,6 +46,12 @@ def parse_route(out: str) -> str:
     return words[words.index("dev") + 1] if "dev" in words[:-1] else ""
 
 
+def parse_source(out: str) -> str:
+    """Return the address from which this machine calls on that route; empty where there is none."""
+    words = out.split()
+    return words[words.index("src") + 1] if "src" in words[:-1] else ""
+
+
 def ping_argv(address: str, size: int) -> tuple[str, ...]:
     """Return the command that sends packets which nobody on the way may cut in pieces."""
     return ("ping", "-n", "-q", "-M", "do", "-c", str(TRIES), "-i", "0.3", "-W", "1", "-s", str(size), address)

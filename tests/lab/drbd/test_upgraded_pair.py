@@ -95,7 +95,7 @@ def test_a_pair_is_upgraded_during_a_migration_but_only_once_it_is_converted(ear
         pair.wait("it has arrived", lambda: pair.places(RECORDER) == (target,))
 
     assert all(has_package(pair, node, package) for node in pair.nodes)
-    kvmha(pair, source, "cluster", "apply", DESCRIPTION)
+    kvmha(pair, source, "cluster", "apply", DESCRIPTION, "--keep-host-files")
     assert_well(pair, target, migration.boot)
     assert find_qemus(pair) == {target: qemus[target]}
     assert pair.list_failed() == []
@@ -108,7 +108,7 @@ def set_up_backups(pair):
     text += f"backup: {{repository: 'sftp:root@n1:/srv/backups', window: {closed_window()}}}\n"
     for node in pair.nodes:
         pair.lab.write_file(node, DESCRIPTION, text)
-    kvmha(pair, "n1", "cluster", "apply", DESCRIPTION)
+    kvmha(pair, "n1", "cluster", "apply", DESCRIPTION, "--keep-host-files")
 
 
 def back_up(pair, node):

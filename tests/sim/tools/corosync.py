@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from kvmha.tools.corosync import corosync_conf
 from tests.sim.programs import Exit, NotPlayed, installed, program
+from tests.sim.tools.firewall import Firewall
 
 JOIN_S = 0.5
+
+FIRST_PORT = 5405
 
 
 @installed
@@ -19,6 +22,8 @@ class Corosync:
         self.is_quorate = False
         self._due = None
         self.is_pair = False
+        self.links = {}
+        """By the number of a link, the address of each node."""
         self.has_spare_link = False
         """A second link that only corosync uses."""
         self.dead_links = set()
@@ -41,6 +46,15 @@ class Corosync:
 
     def reload(self):
         conf = corosync_conf.parse(self.node.files.read(corosync_conf.PATH).decode())
+        links = {}
+        for node in conf.section("nodelist").all("node"):
+            for key, address in (pair for pair in node.values if pair[0].startswith("ring")):
+                links.setdefault(int(key[4]), {})[node.value("name")] = address
+        # check_things_have_not_changed in exec/totemconfig.c.
+        for number, link in self.links.items() if self.is_running else ():
+            if any(links.get(number, {}).get(name, address) != address for name, address in link.items()):
+                raise Exit(7, "ERROR from reload: To reconfigure an interface it must be deleted and recreated.")
+        self.links = links
         totem = conf.section("totem")
         quorum = conf.section("quorum")
         self.cluster = totem.value("cluster_name")
@@ -73,7 +87,19 @@ class Corosync:
         self.device_votes = 0
 
     def _reaches(self, node):
-        return self.node.world.can_reach(self.node, node, "corosync")
+        has_link = node is self.node or any(self.is_linked(node, number) for number in self.links)
+        return has_link and self.node.world.can_reach(self.node, node, "corosync")
+
+    def is_linked(self, node, number):
+        """Tell whether both daemons have a link with the same addresses, which their hosts have, and admit."""
+        other = node.part(Corosync)
+        for end, peer in ((self.node, node), (node, self.node)):
+            address = self.links[number].get(end.name)
+            if other.is_running and other.links.get(number, {}).get(end.name) != address:
+                return False
+            if address not in end.list_addresses() or not peer.part(Firewall).admits(address, FIRST_PORT + number):
+                return False
+        return True
 
     def _ask_device(self):
         return int(self.voter is not None and self.voter.has_vote())
@@ -219,20 +245,20 @@ def cfgtool(process):
         return process.world.network_changed()
     if process.argv[1:] != ("-s",):
         raise NotPlayed(process.argv)
-    node = daemon.node
-    if not node.second_link:
-        numbers = (0, 1) if daemon.has_spare_link else (0,)
-        return "".join(_format_link(daemon, number, node.addresses[0], "") for number in numbers)
-    return _format_link(daemon, 0, node.addresses[0], "ssh") + _format_link(daemon, 1, node.second_link[0], "drbd")
+    spare = {1: daemon.links[0]} if daemon.has_spare_link and 1 not in daemon.links else {}
+    return "".join(_format_link(daemon, number, link) for number, link in sorted((daemon.links | spare).items()))
 
 
-def _format_link(daemon, number, address, path):
+def _format_link(daemon, number, link):
     world = daemon.node.world
+    address = link[daemon.node.name]
+    path = daemon.node.path_by(address, "ssh") if daemon.node.second_link else ""
     reached = [
-        name
-        for name in daemon.members
-        if world.can_reach(daemon.node, world.nodes[name], path)
-        and number not in daemon.dead_links | world.nodes[name].part(Corosync).dead_links
+        node.name
+        for node in map(world.nodes.get, daemon.members)
+        if world.can_reach(daemon.node, node, path)
+        and (number not in daemon.links or daemon.is_linked(node, number))
+        and number not in daemon.dead_links | node.part(Corosync).dead_links
     ]
     states = {name: "connected" if name in reached else "disconnected" for name in daemon.ids}
     states[daemon.node.name] = "localhost"

@@ -223,12 +223,16 @@ def drop_disk(replica):
         replica.peer.change(peer_disk=DISKLESS, **state)
 
 
+def _list_addresses(replica, resource):
+    return tuple((host.address, host.port) for host in resource.sides(replica.node))
+
+
 def _connect(replica, resource, *, discards_data=False):
     if replica.net:
         raise Exit(10, f"{replica.name}: Failure: (102) Local address(port) already in use.")
     if discards_data and replica.role == PRIMARY:
         raise Exit(10, f"{replica.name}: Failure: (123) --discard-my-data not allowed when primary.")
-    addresses = tuple((host.address, host.port) for host in resource.sides(replica.node))
+    addresses = _list_addresses(replica, resource)
     replica.module.log.append(f"drbd {replica.name}: conn( StandAlone -> Unconnected ) ")
     replica.change(net={**resource.options("net"), "addresses": addresses}, discards_data=discards_data)
     replica.start_thread(drbd_connection.seek, replica)
@@ -419,6 +423,8 @@ def _change(module, call, resource, minor):
     if is_adjusted:
         if not replica.lower:
             request(replica, _attach, resource)
+        if replica.net and replica.net["addresses"] != _list_addresses(replica, resource):
+            request(replica, _disconnect)
         if not replica.net:
             request(replica, _connect, resource)
         elif replica.net["allow-two-primaries"] != (configured := resource.options("net")["allow-two-primaries"]):
@@ -433,6 +439,9 @@ def _change(module, call, resource, minor):
         request(replica, _allow_two_primaries, call[1].partition("=")[2])
     elif call[0] == "net-options" and tuple(word[2:].partition("=")[0] for word in call[1:]) == SECRET_OPTIONS:
         request(replica, _set_secret, dict(word[2:].split("=") for word in call[1:]))
+    elif call[0] == "disconnect" and replica.net and replica.net["addresses"] != _list_addresses(replica, resource):
+        # drbdadm names the connection by the addresses in the file.
+        raise Exit(10, NO_CONNECTION)
     elif call in CHANGES:
         request(replica, CHANGES[call])
     else:

@@ -16,6 +16,7 @@ from tests.sim.tools.drbd_replica import (
     UNKNOWN,
     UP_TO_DATE,
 )
+from tests.sim.tools.firewall import Firewall
 
 CONNECT_S = 0.5
 
@@ -95,6 +96,8 @@ def seek(replica):
     own, other = replica.net["addresses"]
     node = replica.world.find_node(other[0])
     if node is None or not replica.world.can_reach(replica.node, node, "drbd"):
+        return
+    if not node.part(Firewall).admits(own[0], int(other[1])):
         return
     for peer in node.part(type(replica.module)).replicas.values():
         if peer.connection == "Connecting" and peer.net["addresses"] == (other, own):

@@ -21,9 +21,11 @@ def ip(process):
         return process.node.part(Links).set_link(process.argv[4], process.argv[5:])
     address = process.node.addresses[0]
     if process.argv[1:] == ("-oneline", "address"):
-        return f"2: eth0    inet {address}/24 scope global eth0\n"
+        return "".join(f"2: eth0    inet {each}/24 scope global eth0\n" for each in process.node.list_addresses())
     if process.argv[1:4] == ("-o", "route", "get"):
-        return f"{process.argv[4]} dev eth0 src {address} uid 0\n"
+        network = process.argv[4].rpartition(".")[0] + "."
+        source = next((each for each in process.node.list_addresses() if each.startswith(network)), address)
+        return f"{process.argv[4]} dev eth0 src {source} uid 0\n"
     if process.argv != ip_address.ARGV:
         raise NotPlayed(" ".join(process.argv))
     card = {"ifname": "eth0", "flags": ["BROADCAST", "MULTICAST", "UP", "LOWER_UP"], "mtu": 1500}
@@ -46,6 +48,11 @@ def corosync(process):
         corosync_conf.read(process.node.host)
     except (OSError, corosync_conf.CorosyncConfError) as error:
         raise Exit(8, f"parse error in config: {error}") from None
+
+
+@program("openssl")
+def only_installed(process):
+    raise NotPlayed(process.argv)
 
 
 @program("mount")

@@ -11,7 +11,7 @@ import signal
 
 from kvmha.tools.corosync import corosync_conf
 from tests.sim.descriptors import PipeEnd, input_of
-from tests.sim.programs import NotPlayed, installed
+from tests.sim.programs import installed
 from tests.sim.tools import timers, units
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.journal import JournalStream, write_entry
@@ -338,7 +338,8 @@ class Systemd:
                 is_clean = True
                 break
         unit.main = None
-        self.set_state(unit, "inactive" if is_clean else "failed")
+        remains = code == 0 and not is_stopped and unit.get("RemainAfterExit") == "yes"
+        self.set_state(unit, "active" if remains else "inactive" if is_clean else "failed")
 
     def _run_commands(self, unit):
         """Return the exit code of the service; None if its condition skips it."""
@@ -354,10 +355,7 @@ class Systemd:
         if not is_oneshot:
             self.set_state(unit, "active")
         limit = parse_span(unit.get("TimeoutStartSec" if is_oneshot else "RuntimeMaxSec", "infinity"))
-        code = self._execute(unit, unit.split_start()[1], limit)
-        if not code and unit.get("RemainAfterExit") == "yes":
-            raise NotPlayed(f"{unit.name}: RemainAfterExit")
-        return code
+        return self._execute(unit, unit.split_start()[1], limit)
 
     def _execute(self, unit, line, limit, **how):
         """Run a command of a service, and return its exit code."""

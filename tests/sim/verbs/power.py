@@ -88,7 +88,7 @@ def ups_for_each_node():
         world.part(UpsServers)[name] = Ups()
         world.nodes[node].files.put("/etc/nut/upsmon.conf", f"MONITOR {name} 1 none none primary\n")
     edit_description(world, "pools:", f"power: {{nodes: {names}}}\npools:")
-    world.kvmha("n1", "cluster apply /root/cluster.yaml", rc=0)
+    world.kvmha("n1", "cluster apply /root/cluster.yaml --keep-host-files", rc=0)
     world.settle()
     return world
 

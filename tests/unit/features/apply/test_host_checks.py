@@ -52,6 +52,7 @@ def survey(**answers):
         "conffiles": f" {corosync_conf.PATH} {hashlib.md5(PLACEHOLDER.encode()).hexdigest()}\n",
         "addresses": "2: br0    inet 10.0.0.1/24 scope global br0\n3: eth1    inet6 fd00:0::1/64 scope global\n",
         **dict.fromkeys(("conf", "key", "cib", "mark", "active", "programs", "drbd", "authority", "certificate"), ""),
+        "names": "",
         "firewall": "",
     } | answers  # fmt: skip
     lines = (f"survey {name} {base64.b64encode(text.encode()).decode()}\n" for name, text in parts.items())

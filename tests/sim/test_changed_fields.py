@@ -1,0 +1,226 @@
+"""Each field of cluster.yaml is changed on a running cluster, or refused before anything changes; also with a kill."""
+
+from __future__ import annotations
+
+import functools
+import random
+from typing import NamedTuple
+
+import pytest
+
+from kvmha.cluster.description.fields import CLUSTER
+from tests.seed import SEED
+from tests.sim import clusters, invariants, mailboxes
+from tests.sim.changes import (
+    HAND_MADE,
+    apply_until,
+    check_matches,
+    edit,
+    give_addresses,
+    list_processes,
+    running_pair,
+)
+from tests.sim.clusters import SHARED
+from tests.sim.described import APPLY, put_config, read_description
+from tests.sim.tools import quorum_device, sbd
+from tests.sim.tools.fencing_levels import STRIP
+from tests.sim.verbs.cluster import DESCRIPTION
+
+TURNS = 4
+"""How many fields the seed chooses. The soak changes all."""
+
+SECTIONS = {
+    "floating_ips": [{"name": "vip", "ip": "10.77.0.100", "cidr_netmask": 24, "nic": "br0"}],
+    "alerts": [{"name": "log", "path": "/bin/true"}],
+    "backup": {"repository": f"{SHARED}/repository"},
+    "snapshots": {"every": "12h"},
+    "notify": {"mail": ["ops@example.org"]},
+}
+
+
+@clusters.stored
+def full_pair():
+    world = running_pair()
+    for name, node in world.nodes.items():
+        give_addresses(world, name, node.addresses[0].replace(".0.", ".2."))
+        mailboxes.install_sendmail(node)
+    put_config(world, "web1", "other")
+    put_config(world, "web3")
+    edit(world, SECTIONS).kvmha("n1", APPLY, rc=0)
+    world.settle()
+    return world
+
+
+@clusters.stored
+def with_watchdogs():
+    """Return it with a quorum device and sbd, which apply has added."""
+    world = full_pair()
+    for node in world.nodes.values():
+        sbd.install(node)
+    quorum_device.add_third_machine(world)
+    edit(world, {"quorum.device.host": quorum_device.ADDRESS, "sbd.watchdog_timeout": 15}).kvmha("n1", APPLY, rc=0)
+    world.settle()
+    return world
+
+
+class Change(NamedTuple):
+    """New values by their places, and the exit code with words of the answer."""
+
+    values: dict
+    rc: int = 0
+    words: str = ""
+
+
+def refused(values, words):
+    return Change(values, 2, words)
+
+
+def at(prefix, **values):
+    """Return a change for each of these fields of one group."""
+    field = ".".join(key for key in prefix.split(".") if not key.isdigit() and key != "*")
+    return {f"{field}.{name}": Change({f"{prefix}.{name}": value}) for name, value in values.items()}
+
+
+def all_refused(changes, words):
+    return {field: refused(change.values, words) for field, change in changes.items()}
+
+
+NEEDS_STOP = "cannot change while corosync runs"
+RESTARTS = "--allow-restart permits that"
+OLD_SBD = "sbd still has its old settings"
+OUTLET = {"agent": "fence_apc_snmp", "options": {"ip": STRIP, "plug": 1}}
+THIRD_LINK = {f"nodes.{n}.addresses": [f"10.77.{link}.1{n + 1}" for link in range(3)] for n in (0, 1)}
+
+CHANGES = {
+    "cluster": refused({"cluster": "other"}, "this node is in another cluster"),
+    "nodes.name": refused({"nodes.1.name": "n9", "guests.1.prefers": "n9"}, "n9: not a member of the cluster yet"),
+    "nodes.addresses": Change(THIRD_LINK),
+    "nodes.migration_address": Change({f"nodes.{n}.migration_address": f"10.77.2.1{n + 1}" for n in (0, 1)}),
+    **at("nodes.*", memory=30000, vcpu=16, networks=["br0"], devices=[], storage=[SHARED], cpu=["aes"], room="a"),
+    "nodes.fencing.agent": Change({"nodes.0.fencing": OUTLET}),
+    "nodes.fencing.options": Change({"nodes.0.fencing.options.cipher": 3}),
+    **at("nodes.0.fencing", level=2, name="bmc-n1"),
+    **all_refused(at("quorum.device", host="10.77.0.6", algorithm="lms", port=5404, tls="off"), NEEDS_STOP),
+    **all_refused(at("quorum.device", timeout=3000, sync_timeout=9000, tie_breaker="highest"), NEEDS_STOP),
+    "quorum.device.room": Change({"nodes.0.room": "a", "nodes.1.room": "b", "quorum.device.room": "a"}),
+    **all_refused(at("quorum", wait_for_all=True), "drain and reboot one node after the other"),
+    **at("timing", token=3000, consensus=700, join=60, knet_ping_interval=300, knet_ping_timeout=700),
+    **at("timing", knet_pong_count=1, fencing_delay=3, power_on="at-once", patience=2),
+    **all_refused(at("network", link_mode="active", crypto_cipher="aes128", crypto_hash="sha512"), NEEDS_STOP),
+    **at("network", mtu=1500),
+    "sbd.devices": refused({"sbd.devices": ["/dev/disk/by-id/wwn-1"]}, "its disks and their timeouts cannot change"),
+    "sbd.watchdog": Change({"sbd.watchdog": "/dev/watchdog0"}, 1, OLD_SBD),
+    "sbd.watchdog_timeout": refused({"sbd.watchdog_timeout": 14}, "sbd.stonith_watchdog_timeout: 30 first"),
+    **at("sbd", msgwait=40, stonith_watchdog_timeout=40, delay_start=False, level=3),
+    "properties": Change({"properties.batch-limit": 4}),
+    "resource_defaults": Change({"resource_defaults.failure-timeout": "600s"}),
+    **at("migration", transport="ssh", suffix="-move", bandwidth=200, limit=1, given_up="restart"),
+    "replication.version": refused({"replication.version": "9"}, "the kernel has DRBD 8.4"),
+    **at("replication", protocol="B", link=0, fencing="resource-only", on_io_error="pass_on", ping_interval=5),
+    **at("replication", ping_timeout=10, timeout=40, max_rate=200, min_rate=10, verify_algorithm="sha1"),
+    **at("replication", primary="guest"),
+    "drbd.name": refused({"drbd.0.name": "r1"}, RESTARTS),
+    **all_refused(at("drbd.0", minor=8, disk="/dev/vg1/r0", metadata="/dev/vg0/r0-meta"), "while it runs"),
+    **at("drbd.0", port=HAND_MADE["port"] + 1, nodes=["n1", "n2"], options={"suspended_grace": 100}),
+    **all_refused(at("drbd.0", diskless=["n2"]), "diskless"),
+    "guests.name": refused({"guests.0.name": "web3", "guests.0.config": f"{SHARED}/web3.xml"}, RESTARTS),
+    "guests.config": refused({"guests.0.config": f"{SHARED}/other.xml"}, RESTARTS),
+    "guests.definition": refused({"guests.0.config": None, "guests.0.definition": f"{SHARED}/web1.xml"}, RESTARTS),
+    **at("guests.0", memory=1024, vcpu=2, priority=5, prefers="n2", apart_from=["web2"], never_with=["web2"]),
+    "guests.nodes": refused({"guests.0.prefers": None, "guests.0.nodes": ["n2"]}, RESTARTS),
+    **at("guests.0", after=["web2"], disks=["r0"], migrate=False, downtime_limit=500, recovery_limit=900),
+    **at("guests.0", boot_time=30, shutdown_time=90, lock_time=30, dirty_rate=5, on_shutdown="stop"),
+    **at("guests.0", options={"migration_bandwidth": 50}),
+    **at("guests.0.service", probe="/bin/true"),
+    "guests.service.interval": Change({"guests.0.service": {"probe": "/bin/true", "interval": 30}}),
+    "guests.service.timeout": Change({"guests.0.service": {"probe": "/bin/true", "timeout": 30}}),
+    **at("guests.0.backup", every="12h", freeze=False, without=["vdb"]),
+    **all_refused(at("floating_ips.0", name="vip2", ip="10.77.0.101", cidr_netmask=25, nic="br1"), RESTARTS),
+    **at("floating_ips.0", prefers="n1", nodes=["n1", "n2"], options={"check_gateway": "10.77.0.1"}),
+    "floating_ips.follows": Change({"floating_ips.0.follows": "web1"}),
+    **at("notify", mail=["ops@example.org", "root@example.org"], report="07:00"),
+    **at("alerts.0", name="other", path="/bin/false", recipients=["a"], options={"a": "b"}, timeout=10),
+    **at("hosts", hugepages=10, panic=20, firewall=False, metrics_from=["10.0.0.0/24"], power_button="poweroff"),
+    **all_refused(at("hosts", time_servers=["10.77.0.1"]), "chronyd is not installed"),
+    **at("backup", repository=f"{SHARED}/other", offsite=f"{SHARED}/far", password_file="/etc/kvmha/other.key"),
+    **at("backup", environment_file="/etc/kvmha/backup.env", every="12h", append_only=["repository"]),
+    **at("backup", prove="14d", window="22:00-06:00"),
+    **at("backup.keep", within="2d", by_hand=5, hourly=5, daily=5, weekly=4, monthly=6, yearly=1),
+    **at("snapshots", every="6h", keep=2, images=True),
+    **all_refused(at("pools.0", name="quick", drbd="vg0/other"), "the cluster has disks in fast"),
+    **at("pools.0", ports="7700-7749", nodes=["n1", "n2"], device="/dev/sdb", devices={"n1": "/dev/sdb"}),
+    **all_refused(at("pools.0", diskless=["n2"]), "diskless"),
+    **at("pools.2", folder=f"{SHARED}/two"),
+    **at("power", ups="ups@n1"),
+    "power.nodes": Change({"power.nodes": {"n1": "ups@n1", "n2": "ups@n2"}}),
+    "power.login": Change({"power.ups": "ups@n1", "power.login": {"user": "kvmha", "password": "secret"}}),
+    "power.warning_time": Change({"power.ups": "ups@n1", "power.warning_time": 900}),
+    **at("new_guests", cpu="host-model", machine="q35"),
+}  # fmt: skip
+
+NOT_PLAYED = {
+    ("booth.", "guests.ticket", "floating_ips.ticket"): "booth's daemon and its agents",
+    ("notify.smtp.", "notify.webhooks."): "the servers that take the test alert",
+    ("pools.rbd", "pools.user"): "Ceph",
+    ("sbd.module",): "the modules of watchdogs",
+    ("site.",): "a second site beside this pair; test_sites_changes.py changes one",
+}
+"""By the beginnings of fields, what the simulation lacks for them."""
+
+
+def list_fields(fields=CLUSTER, prefix=""):
+    for field in fields:
+        yield from list_fields(field.inner, f"{prefix}{field.name}.") if field.inner else [prefix + field.name]
+
+
+def test_every_field_has_a_change_to_try():
+    fields = set(list_fields())
+    unplayed = {field for starts in NOT_PLAYED for field in fields if field.startswith(starts)}
+    assert sorted(fields - unplayed) == sorted(CHANGES)
+    assert all(any(field.startswith(start) for field in fields) for starts in NOT_PLAYED for start in starts)
+
+
+def try_change(field):
+    """Apply a change; then again with a kill at a step, after which the same file or the old one is applied."""
+    change = CHANGES[field]
+    make_world = with_watchdogs if field.startswith(("quorum.", "sbd.")) else full_pair
+    world = make_world()
+    old = read_description(world)
+    processes = list_processes(world)
+    state = invariants.describe_state(edit(world, change.values))
+    done, steps = apply_until(world)
+    assert (done.rc, change.words in done.out + done.err) == (change.rc, True), done.out + done.err
+    assert list_processes(world) == processes
+    if done.rc == 2:
+        assert invariants.describe_state(world) == state
+        return
+    if done.rc == 0:
+        check_matches(world)
+    chance = random.Random(f"{field} {SEED}")
+    world = edit(make_world(), change.values)
+    # The first half of the steps only looks.
+    apply_until(world, chance.randrange(len(steps) // 2, len(steps)))
+    goes_back = done.rc == 0 and chance.random() < 0.5
+    if goes_back:
+        world.nodes["n1"].files.put(DESCRIPTION, old)
+    world.kvmha("n1", APPLY, rc=change.rc)
+    assert list_processes(world) == processes
+    if change.rc == 0:
+        check_matches(world)
+
+
+@functools.cache
+def choose_fields():
+    return random.Random(SEED).sample(sorted(CHANGES), TURNS)
+
+
+@pytest.mark.in_turns
+@pytest.mark.parametrize("turn", range(TURNS))
+def test_a_field_of_the_seed_is_changed_or_refused(turn):
+    try_change(choose_fields()[turn])
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("field", CHANGES)
+def test_each_field_is_changed_or_refused(field):
+    try_change(field)
