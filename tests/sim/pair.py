@@ -74,10 +74,10 @@ def describe_state(world):
 
 
 def apply(world, more):
-    """Add lines to the end of cluster.yaml, where the pools are, and apply it."""
+    """Add lines to the end of cluster.yaml, where the pools are, and apply it; the hosts stay as they are."""
     files = world.nodes["n1"].files
     files.put("/root/cluster.yaml", files.read("/root/cluster.yaml") + more.encode())
-    world.kvmha("n1", "cluster apply /root/cluster.yaml", rc=0)
+    world.kvmha("n1", "cluster apply /root/cluster.yaml --keep-host-files", rc=0)
 
 
 def begin_edit(world, edit):

@@ -92,7 +92,7 @@ class DrbdChange:
         for name in filter(running.get, reshaped):
             stop = advise(f"pcs resource disable {drbd_device_id(name)}", condition="stop its guest, run")
             problem = f"drbd {name}: its minor, disk, metadata and nodes cannot change while it runs"
-            yield with_remedy(problem, f"{stop}, move the data, and run this again")
+            yield with_remedy(problem, stop + ", move the data, and run this again")
         for name in self.moving:
             if problem := self._find_obstacle(name, running.get(name, {})):
                 yield f"drbd {name}: cannot get its new addresses: " + problem

@@ -75,7 +75,7 @@ def find_sbd_errors(host: Host, wanted: WantedCluster, plan: ApplyPlan, files: H
     devices = {path.strip() for path in settings.get("SBD_DEVICE", "").split(";")} - {""}
     if devices != {*described.devices} or _has_other_header(host, wanted, described, applied):
         steps = _with_stopped_cluster("run sbd/create.sh of kvmha cluster render once, and its node.sh on every node")
-        yield with_remedy("sbd: its disks and their timeouts cannot change while it runs", f"{steps}, {AGAIN}")
+        yield with_remedy("sbd: its disks and their timeouts cannot change while it runs", steps + f", {AGAIN}")
     before, after = (
         cib.parse_timeout_ms(each.properties.get(WATCHDOG_TIMEOUT) or "0") or 0
         for each in (live, cib.parse(plan.result))
