@@ -135,7 +135,7 @@ def remove_old_addresses(world, name):
 
 def list_processes(world):
     """Return what changes if a node is fenced, its corosync restarts, or a guest restarts or moves."""
-    daemons = [(node.boots, node.part(Corosync).process.pid) for node in world.nodes.values()]
+    daemons = [(node.boots, node.part(Corosync).process.pid) for node in map(world.nodes.get, pair.NODES)]
     return daemons, {(qemu.name, qemu.node.name, qemu.process.pid) for qemu in invariants.find_qemus(world)}
 
 
@@ -166,8 +166,9 @@ def check_matches(world):
     assert (answer["to_do"], changed, answer["host_files"]["differing"]) == ([], [], {})
     described = cluster_yaml.parse(read_description(world), DESCRIPTION)
     conf = corosync_items.fields(corosync_conf.parse(render.render_corosync_conf(described)))
-    links = [dict(zip(world.nodes, link)) for link in zip(*(node.addresses for node in described.nodes))]
-    for name, node in world.nodes.items():
+    links = [dict(zip(pair.NODES, link)) for link in zip(*(node.addresses for node in described.nodes))]
+    for name in pair.NODES:
+        node = world.nodes[name]
         corosync = node.part(Corosync)
         assert corosync_items.fields(corosync_conf.parse(node.files.read(corosync_conf.PATH).decode())) == conf
         assert (corosync.links, corosync.token) == (dict(enumerate(links)), described.timing.token)

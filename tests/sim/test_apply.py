@@ -188,6 +188,15 @@ def test_no_token_or_login_of_an_alert_is_printed():
         assert ("chat" in printed, "SECRET" in printed) == (True, False)
 
 
+def test_a_node_keeps_its_name_and_its_id():
+    world = applied()
+    text = read_description(world)
+    world.nodes["n1"].files.put(DESCRIPTION, text.replace("n2", "n9"))
+    assert "n2: a member that is not described" in unchanged(world, APPLY, rc=2)
+    world.nodes["n1"].files.put(DESCRIPTION, text.replace("n1", "n0").replace("n2", "n1").replace("n0", "n2"))
+    assert "n1: has the id 1, which cannot change" in unchanged(world, APPLY, rc=2)
+
+
 def test_a_node_of_another_cluster_is_left_alone():
     world = applied()
     describe(world, "cluster: demo", "cluster: other")

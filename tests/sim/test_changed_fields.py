@@ -44,6 +44,7 @@ def full_pair():
     for name, node in world.nodes.items():
         give_addresses(world, name, node.addresses[0].replace(".0.", ".2."))
         mailboxes.install_sendmail(node)
+        node.files.make_folders("/etc/nut")
     put_config(world, "web1", "other")
     put_config(world, "web3")
     edit(world, SECTIONS).kvmha("n1", APPLY, rc=0)
@@ -57,6 +58,7 @@ def with_watchdogs():
     world = full_pair()
     for node in world.nodes.values():
         sbd.install(node)
+        node.files.put("/dev/watchdog0", "")
     quorum_device.add_third_machine(world)
     edit(world, {"quorum.device.host": quorum_device.ADDRESS, "sbd.watchdog_timeout": 15}).kvmha("n1", APPLY, rc=0)
     world.settle()
@@ -93,7 +95,7 @@ THIRD_LINK = {f"nodes.{n}.addresses": [f"10.77.{link}.1{n + 1}" for link in rang
 
 CHANGES = {
     "cluster": refused({"cluster": "other"}, "this node is in another cluster"),
-    "nodes.name": refused({"nodes.1.name": "n9", "guests.1.prefers": "n9"}, "n9: not a member of the cluster yet"),
+    "nodes.name": refused({"nodes.1.name": "n9", "guests.1.prefers": "n9"}, "no such node: n2"),
     "nodes.addresses": Change(THIRD_LINK),
     "nodes.migration_address": Change({f"nodes.{n}.migration_address": f"10.77.2.1{n + 1}" for n in (0, 1)}),
     **at("nodes.*", memory=30000, vcpu=16, networks=["br0"], devices=[], storage=[SHARED], cpu=["aes"], room="a"),
@@ -126,7 +128,8 @@ CHANGES = {
     "guests.name": refused({"guests.0.name": "web3", "guests.0.config": f"{SHARED}/web3.xml"}, RESTARTS),
     "guests.config": refused({"guests.0.config": f"{SHARED}/other.xml"}, RESTARTS),
     "guests.definition": refused({"guests.0.config": None, "guests.0.definition": f"{SHARED}/web1.xml"}, RESTARTS),
-    **at("guests.0", memory=1024, vcpu=2, priority=5, prefers="n2", apart_from=["web2"], never_with=["web2"]),
+    **at("guests.0", memory=1024, vcpu=2, priority=5, prefers="n2", apart_from=["web2"]),
+    **all_refused(at("guests.0", never_with=["web2"]), "would no longer fit"),
     "guests.nodes": refused({"guests.0.prefers": None, "guests.0.nodes": ["n2"]}, RESTARTS),
     **at("guests.0", after=["web2"], disks=["r0"], migrate=False, downtime_limit=500, recovery_limit=900),
     **at("guests.0", boot_time=30, shutdown_time=90, lock_time=30, dirty_rate=5, on_shutdown="stop"),
@@ -136,7 +139,8 @@ CHANGES = {
     "guests.service.timeout": Change({"guests.0.service": {"probe": "/bin/true", "timeout": 30}}),
     **at("guests.0.backup", every="12h", freeze=False, without=["vdb"]),
     **all_refused(at("floating_ips.0", name="vip2", ip="10.77.0.101", cidr_netmask=25, nic="br1"), RESTARTS),
-    **at("floating_ips.0", prefers="n1", nodes=["n1", "n2"], options={"check_gateway": "10.77.0.1"}),
+    **at("floating_ips.0", prefers="n1", nodes=["n1", "n2"]),
+    **all_refused(at("floating_ips.0", options={"check_gateway": "10.77.0.1"}), RESTARTS),
     "floating_ips.follows": Change({"floating_ips.0.follows": "web1"}),
     **at("notify", mail=["ops@example.org", "root@example.org"], report="07:00"),
     **at("alerts.0", name="other", path="/bin/false", recipients=["a"], options={"a": "b"}, timeout=10),
