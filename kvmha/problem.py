@@ -19,8 +19,9 @@ BAD: Final = "bad"
 UNKNOWN: Final = "unknown"
 
 Part = Literal[
-    "host", "disk", "link", "share", "pool", "file system", "fence device", "libvirt", "clock", "certificate", "guest"
-]
+    "quorum", "host", "disk", "link", "share", "pool", "file system", "fence device", "libvirt", "clock", "certificate",
+    "guest",
+]  # fmt: skip
 """What can be broken. An earlier one may explain a later one."""
 
 Blocked = Literal["failover", "protection", "work"]

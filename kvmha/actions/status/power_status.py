@@ -131,7 +131,7 @@ def _judge_notes(host: Host, live: Cib, status: ClusterStatus) -> Iterator[Probl
         else:
             when = f"this node does it in {format_duration(power_on.OVERDUE_S + 60 - age_s)} at the latest"
             text = f"{node}: fenced {format_duration(age_s)} ago, and not switched on yet; {when}"
-            yield _point(REDUCED, text)
+            yield _point(REDUCED, text).replace(part="host" if status.is_quorate else "", subjects=(node,))
 
 
 def _count_fencings(host: Host, status: ClusterStatus) -> Iterator[Problem]:

@@ -135,7 +135,7 @@ def list_alarms(
     causes = (each for each in causes if each.part != "fence device" or not lost.issuperset(each.subjects))
     alarms = [
         *filter(None, of_hosts),
-        *(_judge_cause(cause, status.points, snapshot) for cause in causes if cause.part != "host"),
+        *(_judge_cause(cause, status.points, snapshot) for cause in causes if cause.part not in ("host", "quorum")),
         *_judge_outages(status, snapshot),
     ]
     is_shutdown = any(SHUTTING_DOWN.find(node.attributes) for node in snapshot.members if node.is_online)
@@ -186,7 +186,8 @@ def _judge_cause(cause: Cause, points: Sequence[Problem], snapshot: ClusterSnaps
 
 
 def _judge_outages(status: ProtectionStatus, snapshot: ClusterSnapshot) -> Iterator[Alarm]:
-    down = [each for each in status.points if each.code in DOWN_POINTS and each.level == BAD and not each.is_explained]
+    points = (each for each in status.points if not (each.is_explained and snapshot.is_quorate))
+    down = [each for each in points if each.code in DOWN_POINTS and each.level == BAD]
     # Without quorum nothing runs; and the alarm of a host that is not fenced says so itself.
     if down and not (snapshot.is_quorate and any(node.is_unclean for node in snapshot.members)):
         point = min(down, key=lambda each: DOWN_POINTS.index(each.code))

@@ -14,6 +14,7 @@ from kvmha.policy.drbd.redundancy import Redundancy
 from kvmha.policy.guests.guest_state import ENDED, HANGS, STUCK
 from kvmha.policy.networks import cut_networks
 from kvmha.policy.protection.data_points import find_failed_disks
+from kvmha.policy.protection.node_points import list_awaited_nodes
 from kvmha.policy.protection.records import ROOM, ProtectionStatus
 from kvmha.policy.protection.shares import FAULTY_PATH
 from kvmha.problem import REDUCED, WELL, Problem
@@ -48,6 +49,9 @@ class BrokenParts:
         # A node without quorum cannot tell the others' fault from its own.
         self.hosts = {node.name for node in absent if snapshot.is_quorate and not node.is_pending}
         """Those that are lost, off, or drained."""
+        self.unseen = list_awaited_nodes(snapshot)
+        """The nodes that it lacks then."""
+        self._away = self.hosts.union(self.unseen)
         failed = find_failed_disks(snapshot)
         self.disks = {
             node.name: failed[node.name] for node in snapshot.members if node.is_online and node.name in failed
@@ -73,7 +77,7 @@ class BrokenParts:
         nodes = self.list_nodes(disk)
         reduced = {each.node for each in self._snapshot.failures if self._disk_of.get(each.resource) == disk}
         is_sound = disk not in self._split and not any(disk in disks for disks in self.disks.values())
-        return is_sound and len(nodes) > 1 and nodes <= reduced and not self.hosts
+        return is_sound and len(nodes) > 1 and nodes <= reduced and not self._away
 
     def _is_guests_own(self, failure: FailedOperation) -> bool:
         """A failed start or migration, and a pause, may have their cause outside the guest."""
@@ -89,8 +93,8 @@ class BrokenParts:
         snapshot = self._snapshot
         is_reduced = point.level == REDUCED
         tests = {
-            "nodes": lambda: all(node.is_usable or node.name in self.hosts for node in snapshot.nodes),
-            "quorum": lambda: is_reduced and self._has_lost_host() and snapshot.is_device_alive is not False,
+            "nodes": lambda: all(node.is_usable or node.name in self._away for node in snapshot.nodes),
+            "quorum": lambda: is_reduced and bool(self._list_lost()) and snapshot.is_device_alive is not False,
             "fencing": lambda: is_reduced and self._is_last_nodes(point.subjects) and not point.remedy,
             # With a remedy a node is too full already, or a person has banned a guest.
             ROOM: lambda: not point.remedy and self._cost_failover(point.guests),
@@ -105,21 +109,26 @@ class BrokenParts:
             "resources": lambda: all(map(self._explains_stop, stopped_resources.find_stopped(snapshot))),
             "libvirt": lambda: self._are_cut_off(point.subjects) or self._are_ill(point.guests),
             "guests": lambda: self._are_ill(point.guests),
+            "firmware": lambda: self._list_lost().issuperset(point.subjects),
         }
+        if self.unseen:
+            # Pacemaker starts nothing then: no guest, no replica, and no fence device.
+            tests["quorum"] = tests["disks"] = lambda: True
+            tests["fencing"] = lambda: is_reduced and bool(point.subjects) and not point.remedy
         return self._has_any() and point.code in tests and tests[point.code]()
 
     def _has_any(self) -> bool:
-        return any((self.hosts, self.disks, self.parted, self.guests, self._cut, self._devices, self._shares))
+        return any((self._away, self.disks, self.parted, self.guests, self._cut, self._devices, self._shares))
 
     def _names_share(self, point: Problem) -> bool:
         return any(share.subject and f" {share.subject}/" in point.said for share in self._shares)
 
-    def _has_lost_host(self) -> bool:
-        return any(node.name in self.hosts and not node.is_online for node in self._snapshot.members)
+    def _list_lost(self) -> set[str]:
+        return {node.name for node in self._snapshot.members if node.name in self._away and not node.is_online}
 
     def _is_last_nodes(self, devices: Sequence[str]) -> bool:
         """Tell whether these fence devices are those of the only node that is left, on which they may not run."""
-        left = [node for node in self._snapshot.members if node.name not in self.hosts]
+        left = [node for node in self._snapshot.members if node.name not in self._away]
         return bool(devices) and len(left) == 1 and {*devices} <= {device.name for device in left[0].fencing}
 
     def _are_cut_off(self, nodes: Sequence[str]) -> bool:
@@ -133,11 +142,11 @@ class BrokenParts:
         guests = (guest for guest in self._snapshot.guests if guest.name in names)
         ill = self._on_shares.union(self.guests)
         is_hit = (guest.name in ill or any(map(self._is_disk_hit, guest.disks)) for guest in guests)
-        return bool(names) and (bool(self.hosts) or all(is_hit))
+        return bool(names) and (bool(self._away) or all(is_hit))
 
     def _is_disk_hit(self, disk: str) -> bool:
         """Tell whether a DRBD resource lacks a copy for a known cause."""
-        is_away = any(replica.disk == disk and replica.node in self.hosts for replica in self._snapshot.replicas)
+        is_away = any(replica.disk == disk and replica.node in self._away for replica in self._snapshot.replicas)
         is_dead = any(disk in disks for disks in self.disks.values())
         return disk not in self._split and (is_away or is_dead or disk in self.parted)
 
@@ -170,17 +179,19 @@ class BrokenParts:
 
     def _explains_hold(self, hold: holds.Hold) -> bool:
         resource = self._snapshot.resource(hold.resource)
-        is_hit = hold.node in self.hosts or (resource is not None and any(map(self._is_disk_hit, resource.disks)))
+        is_hit = hold.node in self._away or (resource is not None and any(map(self._is_disk_hit, resource.disks)))
         return hold.is_over(self._snapshot.at) or (hold.kind == holds.EXCLUSION and is_hit)
 
     def _explains_stop(self, stopped: stopped_resources.StoppedResource) -> bool:
+        if self.unseen and stopped.code == stopped_resources.DOWN:
+            return True
         resource = self._snapshot.resource(stopped.name)
         disk = self._disk_of.get(stopped.name, "")
         if dead := {node for node, disks in self.disks.items() if disk in disks}:
             # After a reboot, a replica does not start on its dead disk.
             holders = {replica.node for replica in self._snapshot.replicas if replica.disk == disk}
-            return holders - self.list_nodes(disk) <= dead | self.hosts and bool(self.list_nodes(disk))
+            return holders - self.list_nodes(disk) <= dead | self._away and bool(self.list_nodes(disk))
         if resource is not None and resource.nodes:
-            return self.hosts.issuperset(resource.nodes)
+            return self._away.issuperset(resource.nodes)
         failures = [each for each in self._snapshot.failures if each.resource == stopped.name]
         return bool(failures) and all(self._is_cut_address(each.resource, each.node) for each in failures)

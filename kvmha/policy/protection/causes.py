@@ -14,6 +14,7 @@ from kvmha.policy.cluster.cluster_snapshot import ClusterSnapshot
 from kvmha.policy.drbd.redundancy import Redundancy
 from kvmha.policy.guests import run_state
 from kvmha.policy.guests.guest_state import HANGS, STUCK
+from kvmha.policy.maintenance import cold_start
 from kvmha.policy.protection.broken_parts import BrokenParts, DiskHome
 from kvmha.policy.protection.data_points import advise_new_disk
 from kvmha.policy.protection.records import NOT_BACK, Cause, GuestProtection, ProtectionStatus
@@ -45,6 +46,7 @@ def diagnose(
     points = [point.replace(is_explained=point.is_explained or broken.explains(point)) for point in status.points]
     named = [point for point in points if point.part and not point.is_explained]
     causes = [
+        *_describe_lost_quorum(snapshot, broken.unseen),
         *(_describe_host(status, snapshot, node, named) for node in sorted(broken.hosts)),
         *_describe_disks(snapshot, broken, homes),
         *_describe_replication(broken),
@@ -79,6 +81,26 @@ def _name(names: Iterable[str]) -> str:
     return format_first(names, MOST_NAMED) if len(names) > MOST_NAMED + 1 else format_list(names)
 
 
+def _describe_lost_quorum(snapshot: ClusterSnapshot, unseen: Sequence[str]) -> Iterator[Cause]:
+    """It blames neither the other hosts nor the network: from here both look the same."""
+    if not unseen:
+        return
+    online = [node.name for node in snapshot.members if node.is_online]
+    missing = ", ".join(unseen)
+    effects = [f"{format_list(unseen)} may be down, or only cut off"]
+    if snapshot.is_device_alive is False:
+        effects.append("the quorum device does not vote")
+    if snapshot.quorum_policy != "ignore":
+        effects.append(f"the cluster waits for {missing}: until then this side starts and fences nothing")
+    yield Cause(
+        part="quorum",
+        subjects=tuple(unseen),
+        said=f"no quorum: {format_list(online)} {'do' if online[1:] else 'does'} not see {missing}",
+        remedy="repair the network, or " + cold_start.format_remedy(unseen),
+        effects=tuple(effects),
+    )
+
+
 def _describe_host(status: ProtectionStatus, snapshot: ClusterSnapshot, name: str, named: Sequence[Problem]) -> Cause:
     (node,) = (each for each in snapshot.members if each.name == name)
     said, remedy = describe_node(snapshot, node)
@@ -92,7 +114,7 @@ def _describe_host(status: ProtectionStatus, snapshot: ClusterSnapshot, name: st
         writes = f", and {_name(frozen)} cannot write" if frozen else ""
         cause = cause.replace(effects=(*cause.effects, f"until {name} is known to be off, no guest starts{writes}"))
     for point in (each for each in named if each.part == "host" and name in each.subjects):
-        cause = cause.replace(effects=(*cause.effects, point.said), remedy=point.remedy)
+        cause = cause.replace(effects=(*cause.effects, point.said), remedy=point.remedy or cause.remedy)
     return cause
 
 

@@ -70,6 +70,7 @@ def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Pro
     cluster = placement.cluster_from_snapshot(snapshot)
     problems = []
     names = []
+    nodes = set()
     for name, record in guests:
         for node in (member.name for member in snapshot.members):
             copy = record.copies.get(node, 0)
@@ -78,6 +79,7 @@ def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Pro
                 age = format_age(now - copy)
                 problems.append(f"{name}: {node} has {f'an older copy, made {age}' if copy else 'no copy'}")
                 names.append(name)
+                nodes.add(node)
     if problems:
         remedy = advise(f"kvmha log --guest {names[0]}", "shows why")
         yield Problem(
@@ -86,6 +88,7 @@ def judge_firmware(snapshot: ClusterSnapshot, now: float | None) -> Iterable[Pro
             said=format_first_three(problems),
             remedy=remedy,
             guests=tuple(dict.fromkeys(names)),
+            subjects=tuple(sorted(nodes)),
         )
         return
     name, record = max(guests, key=lambda guest: guest[1].generation)

@@ -39,14 +39,14 @@ def judge_nodes(snapshot: ClusterSnapshot) -> Problem:
         return Problem(code="nodes", level=WELL, said=f"{len(snapshot.nodes)} nodes are online")
     level: Level = BAD if any(node.is_unclean for node in snapshot.nodes) else REDUCED
     point = Problem(code="nodes", level=level, said=", ".join(problems), remedy=join("; ", remedies))
-    missing = _awaited_nodes(snapshot)
+    missing = list_awaited_nodes(snapshot)
     if not missing:
         return point
     message = f"{point.said}: the cluster waits for {', '.join(missing)}"
     return point.replace(said=message, remedy=cold_start.format_remedy(missing))
 
 
-def _awaited_nodes(snapshot: ClusterSnapshot) -> list[str]:
+def list_awaited_nodes(snapshot: ClusterSnapshot) -> list[str]:
     """Return the nodes that a cluster without quorum lacks."""
     missing = [node.name for node in snapshot.members if not node.is_online and not node.is_pending]
     # Before its election Pacemaker has every node offline, this one too.
@@ -92,7 +92,7 @@ def judge_management(snapshot: ClusterSnapshot) -> Iterable[Problem]:
 def judge_quorum(snapshot: ClusterSnapshot) -> Problem:
     """Say whether the cluster has quorum, and by what margin."""
     point = _judge_votes(snapshot)
-    if point.level == WELL or _awaited_nodes(snapshot):
+    if point.level == WELL or list_awaited_nodes(snapshot):
         return point
     return point.replace(remedy=advise("kvmha quorum", "shows which nodes are needed"))
 

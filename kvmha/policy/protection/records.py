@@ -23,7 +23,7 @@ NOT_PROTECTED = "not protected"
 
 
 class Cause(Record):
-    """A part that is broken, or a host that is away."""
+    """A part that is broken, a host that is away, or the loss of quorum."""
 
     part: Part
     subjects: tuple[str, ...]

@@ -374,7 +374,7 @@ def why_not_fence(
     if len(names) > 1 and 2 * len(names) > len(members):
         return (
             f"{format_list(names)} have the same fault, {len(names)} of {len(members)} nodes: the "
-            f"cause is shared, such as a switch or a storage (find it first; fencing {node} fixes "
+            f"cause is shared (find it first; fencing {node} fixes "
             "nothing, and stops what runs there)"
         )
     if not healthy and any(member.name == node for member in members):
