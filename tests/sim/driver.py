@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from tests.seed import SEED
-from tests.sim import clusters, faults, invariants, recovery, remedies, silence, stories
+from tests.sim import clusters, diagnosis, faults, invariants, recovery, remedies, silence, stories
 from tests.sim.faults import CUT, ERROR, KILL, LINE, POWER, QUORUM
 from tests.sim.tools import timers
 from tests.sim.tools.corosync import Corosync
@@ -153,6 +153,7 @@ class Run:
         self.second = None
         self.world = case.world()
         self.world.events.clear()
+        diagnosis.leave_out(self.world)
         self._changes = None
 
     def _on_step(self, process, name):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import gc
 import os
 import pickle
 import signal
@@ -30,6 +31,8 @@ def keep_fork(function):
     pid = _fork()
     if not pid:
         try:
+            # The collector would write to each inherited object, and so have its page copied.
+            gc.freeze()
             os.close(requester)
             with open(requests, "rb") as pipe:
                 arguments = pickle.load(pipe)

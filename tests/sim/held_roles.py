@@ -16,7 +16,7 @@ from kvmha import DUAL_PRIMARY_MARKS, HELD_ROLE_PREFIX
 from kvmha.policy.drbd.dual_primary_rules import PROMOTION_WAIT_S
 from kvmha.resources.drbd import held_mark
 from tests.seed import SEED
-from tests.sim import clusters, driver, faults, invariants, recovery, silence
+from tests.sim import clusters, diagnosis, driver, faults, invariants, recovery, silence
 from tests.sim.guests import END, STOP, own_records
 from tests.sim.pair import IMAGE, NODES, pair, replica
 from tests.sim.tools import libvirt_hooks
@@ -173,6 +173,7 @@ class Run:
         self.number = number
         self.fault = fault
         self.world = self.scene.world()
+        diagnosis.leave_out(self.world)
         self.steps = []
         self._changes = None
         self._may_restart = False

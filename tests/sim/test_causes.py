@@ -8,6 +8,7 @@ import re
 
 import pytest
 
+from kvmha.problem import REDUCED, Problem
 from tests.sim import (
     boot_loops,
     clocks,
@@ -28,6 +29,7 @@ from tests.sim.test_guards_of_guests import unmanage
 from tests.sim.tools import images, qemu
 from tests.sim.tools.libvirtd import Libvirtd
 from tests.sim.tools.lvm import Lvm
+from tests.sim.violation import Violation
 
 pytestmark = [
     pytest.mark.lasting_fault("the fault that is to be named"),
@@ -169,6 +171,36 @@ def test_each_node_names_the_broken_part_and_nothing_else(fault):
     repeated_faults.end_all(world)
     assert re.match(beginning, text.splitlines()[2])
     assert len(text.splitlines()) <= 24
+
+
+@pytest.mark.in_turns
+@pytest.mark.parametrize("kind", [faults.QUORUM, faults.CUT])
+def test_a_node_without_quorum_says_the_same_whether_the_others_are_dead_or_it_is_cut_off(kind):
+    world = on_nfs()
+    if kind == faults.CUT:
+        world.nodes["n1"].has_controller = False
+    faults.inject(world, kind, world.nodes["n1"])
+    world.sleep(60)
+    status = read_status(world, "n1")
+    (cause,) = status["causes"]
+    assert (cause["said"], list_unexplained(status)) == ("no quorum: n1 does not see n2, n3", [])
+    assert cause["remedies"][0]["command"] == "kvmha cluster start --without n2 --without n3"
+
+
+@pytest.mark.in_turns
+@pytest.mark.parametrize(
+    ("fields", "blamed"),
+    [({"remedy": "repair the cable"}, "link"), ({"subjects": ("n3",)}, "n3"), ({"part": "pool"}, "pool")],
+)
+def test_a_line_that_blames_a_healthy_part_fails_its_story(fields, blamed, monkeypatch):
+    point = Problem(code="alerts", level=REDUCED, said="amiss", **fields)
+    world = clusters.three_nodes()
+    monkeypatch.setattr("kvmha.actions.status.alert_status.gather_points", lambda *_: (point,))
+    world.note("status is wrong from now on")
+    set_clock(world)
+    with pytest.raises(Violation, match=f"^Diagnosis: status on n1 blames a healthy {blamed}"):
+        world.sleep(1)
+    world.close()
 
 
 @pytest.mark.in_turns
