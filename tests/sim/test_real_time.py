@@ -5,6 +5,8 @@ Bystanders, Recovery and Silence judge them. Each host has two guests.
 
 from __future__ import annotations
 
+import pytest
+
 from tests.sim import faults, invariants, pace, pair, recovery
 from tests.sim.guests import END
 from tests.sim.tools.services import Services
@@ -62,6 +64,7 @@ def test_a_host_dies_with_its_controller_and_is_confirmed_to_be_off_after_a_week
     expect_places(world, ALL_ON_N1)
 
 
+@pytest.mark.diagnosed
 def test_a_guest_with_a_service_waits_for_that_too():
     world = pair.pair()
     world.part(Services).guests["10.77.0.51"] = "web1"

@@ -79,6 +79,7 @@ def test_an_address_that_has_failed_follows_its_guest_in_a_failover():
 
 
 @pytest.mark.parametrize("build", [pair.pair, clusters.three_nodes], ids=["DRBD", "NFS"])
+@pytest.mark.diagnosed
 def test_a_guest_that_crashes_while_the_cause_lasts_is_tried_once_on_each_node_and_comes_back(build):
     world = build()
     repeated_faults.begin_crashes(world, "web1")

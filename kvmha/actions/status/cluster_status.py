@@ -47,7 +47,7 @@ from kvmha.policy.guests.run_state import LibvirtAnswers
 from kvmha.policy.hosts import early_warnings
 from kvmha.policy.protection import NOT_ASKED, ProtectionStatus, drbd_roles, libvirt_point, recovery_verdict, shares
 from kvmha.policy.protection.broken_parts import DiskHome
-from kvmha.policy.protection.causes import diagnose
+from kvmha.policy.protection.causes import diagnose, find_stalled
 from kvmha.policy.protection.data_points import find_failed_disks
 from kvmha.policy.protection.guests import as_watched
 from kvmha.policy.protection.records import NodeLoss
@@ -155,7 +155,10 @@ def gather_status(
         status = status.with_more(*clock_status.gather_points(host, here, _list_online(source)))
         reported = redundancy_reports.query(host, _list_online(source))
         status = status.with_more(*early_warnings.make_points(reported))
-        silent = answers.guest_agents.gather_points(host, source.document.records, source.status, of_libvirt)
+        stalled = find_stalled(status, snapshot, live.redundancies, here)
+        copies = {name: each for name, each in of_libvirt.copies.items() if name not in stalled}
+        working = of_libvirt.replace(copies=copies)
+        silent = answers.guest_agents.gather_points(host, source.document.records, source.status, working)
         status = status.with_more(*silent)
         if live.claims is not None:
             condition = command_status.find_condition(snapshot, status)

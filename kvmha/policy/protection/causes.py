@@ -40,8 +40,7 @@ def diagnose(
     ``local`` is DRBD on the node ``here``, and ``homes`` are by DRBD resource.
     """
     broken = BrokenParts(status, snapshot, local, homes, here)
-    suspended = {each.resource for each in local if each.is_suspended}
-    waiting = {guest.name for guest in snapshot.on(here) if suspended.intersection(guest.disks)}
+    waiting = _find_suspended(snapshot, local, here)
     status = status.replace(guests=tuple(_with_standstill(guest, guest.name in waiting) for guest in status.guests))
     points = [point.replace(is_explained=point.is_explained or broken.explains(point)) for point in status.points]
     named = [point for point in points if point.part and not point.is_explained]
@@ -61,6 +60,19 @@ def diagnose(
         causes[first] = causes[first].replace(effects=(*causes[first].effects, *_describe_risks(status.guests)))
     explained = (point.replace(is_explained=True) if point.part else point for point in points)
     return status.replace(points=tuple(explained), causes=tuple(causes))
+
+
+def _find_suspended(snapshot: ClusterSnapshot, local: Sequence[Redundancy], here: str) -> set[str]:
+    suspended = {each.resource for each in local if each.is_suspended}
+    return {guest.name for guest in snapshot.on(here) if suspended.intersection(guest.disks)}
+
+
+def find_stalled(
+    status: ProtectionStatus, snapshot: ClusterSnapshot, local: Sequence[Redundancy], here: str
+) -> set[str]:
+    """Return the guests that wait for DRBD or for a share. That they do not answer is not their fault."""
+    failing = (point for point in status.points if point.part == "share" and not point.node)
+    return _find_suspended(snapshot, local, here).union(*(point.guests for point in failing))
 
 
 def _with_standstill(guest: GuestProtection, waits_for_disk: bool) -> GuestProtection:
