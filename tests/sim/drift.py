@@ -16,11 +16,20 @@ def save_shown(world, node="n1"):
     return text
 
 
-def check_shown(world, node="n1"):
-    """Check that diff finds nothing in what show prints. Most worlds lack the hosts' files, so these do not count."""
-    text = save_shown(world, node)
+def list_shown_drift(world, node="n1"):
+    """Return what diff finds in what show prints, without the hosts' files; None if the node shows nothing."""
+    if not world.nodes[node].is_up or world.kvmha(node, "cluster show").rc:
+        return None
+    save_shown(world, node)
     done = world.kvmha(node, f"cluster diff {SHOWN} --json")
-    answer = json.loads(done.out) if done.rc != 2 else {}
-    if done.rc or answer["by_hand"]:
+    assert done.rc != 2, done.err
+    answer = json.loads(done.out)
+    return {each["id"] for each in (*answer["to_do"], *answer["by_hand"])}
+
+
+def check_shown(world, node="n1", known=frozenset()):
+    """Check that it finds nothing but the ``known`` work of people."""
+    found = list_shown_drift(world, node)
+    if found is None or found - known:
         told = world.kvmha(node, f"cluster diff {SHOWN}")
-        raise Violation("what cluster show prints is no drift", f"{told.out}{told.err}{text}")
+        raise Violation("what cluster show prints is no drift", f"{found}: {told.out}{told.err}")

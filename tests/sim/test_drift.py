@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
+import re
 
 import pytest
 
 from kvmha.tools.pacemaker.cib import editor
 from tests.sim import clusters, driver, pair, week
 from tests.sim.described import APPLY, DIFF, WEB1, WEB2, applied, by_hand, describe, live, read_description, unchanged
-from tests.sim.drift import SHOWN, check_shown, save_shown
+from tests.sim.drift import SHOWN, check_shown, list_shown_drift, save_shown
 from tests.sim.guests import DROP, END, STOP
 from tests.sim.test_apply_definitions import DB1, with_definition
 from tests.sim.verbs import find_cases
@@ -59,15 +61,24 @@ def list_drift(world):
     return [each["id"] for each in (*answer["to_do"], *answer["by_hand"])]
 
 
+CONFIGURING = re.compile(
+    r"adopt|drain|undrain|cluster (apply|setup)|node |migrate .*--copy-disks|disk (add|remove|move|grow)|site switch"
+    r"|guest (add|create|clone|import|rename|remove|set|edit|take|undo|nic)|backup restore .*--new|.*--with-definition"
+)
+"""The commands that change the configuration for more than a moment."""
+
+
 class CheckedRun(driver.Run):
     def _run(self):
+        with contextlib.closing(self.case.world()) as before:
+            known = list_shown_drift(before, self.case.node)
         super()._run()
-        node = self.case.node
-        if self.world.nodes[node].is_up and self.world.kvmha(node, "cluster show").rc == 0:
-            check_shown(self.world, node)
+        # A cluster that pcs has built has no description, nor has a single machine.
+        if known is not None or self.case.line.startswith("cluster setup"):
+            check_shown(self.world, self.case.node, known or frozenset())
 
 
-@pytest.mark.parametrize("case", find_cases(), ids=str)
+@pytest.mark.parametrize("case", [case for case in find_cases() if CONFIGURING.match(case.line)], ids=str)
 def test_no_verb_leaves_drift(case):
     CheckedRun(case).run()
 

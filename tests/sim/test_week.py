@@ -82,9 +82,7 @@ def test_a_drained_host_catches_up_when_it_is_undrained():
     run(world, "drain n2")
     assert "run the command on n1" in world.kvmha("n2", "disk add web1 8M", rc=2).err
     run(world, "disk add web1 8M", "disk grow web1 vda 24M", "snapshot create web1", "cluster apply /root/cluster.yaml")
-    assert "location of drbd-" not in world.kvmha("n1", "cluster diff /root/cluster.yaml").out, (
-        "--overwrite would end it"
-    )
+    assert "by hand" not in world.kvmha("n1", "cluster diff /root/cluster.yaml").out, "--overwrite would end it"
     run(world, "undrain n2")
     assert replica(world, "n2", "web1-vda") is replica(world, "n2", "web1-vdc") is None
     assert "on n2 has to catch up" in world.kvmha("n1", "guest clone web1 web2 --keep-identity", rc=2).err

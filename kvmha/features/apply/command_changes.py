@@ -152,7 +152,8 @@ def _has_device_order(described: ClusterDescription, live: Cib) -> bool:
     """Tell whether GUESTS_BEFORE_DEVICES is compared. Commands add their guests to it, but do not make it."""
     if guests_before_devices(described) is None or any(order.id == GUESTS_BEFORE_DEVICES for order in live.orders):
         return True
-    return any(guest.config or live.resource(guest.name) is None for guest in described.guests)
+    was_applied = GUESTS_BEFORE_DEVICES in applied_digests.read(live)
+    return any((guest.config and was_applied) or live.resource(guest.name) is None for guest in described.guests)
 
 
 def add_device_order(root: Element, described: ClusterDescription) -> None:
@@ -160,7 +161,7 @@ def add_device_order(root: Element, described: ClusterDescription) -> None:
     live = cib.read_records(root)
     if _has_device_order(described, live) or GUESTS_BEFORE_DEVICES in applied_digests.read(live):
         return
-    names = _list_made(live)
+    names = {*_list_made(live), *(guest.name for guest in described.guests)}
     made = tuple(guest for guest in live_description.list_guests(live) if guest.name in names)
     order = guests_before_devices(described.replace(guests=made))
     if order is not None and all(live.resource(name) for each in order.sets for name in each.resources):
