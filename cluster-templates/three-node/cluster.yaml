@@ -63,6 +63,7 @@ nodes:
         options: {ip: 10.77.9.32, port: 2, community: kvmha}
 
   - name: n3
+    id: 3  # needed once a node before it has left
     addresses: [10.77.0.13, 10.77.1.13]
     migration_address: 10.77.2.13
     memory: 57344

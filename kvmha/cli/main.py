@@ -50,7 +50,7 @@ VERBS = {
     "log": "show what kvmha, Pacemaker and libvirt wrote on all nodes, on one clock",
     "metrics": "print or serve metrics for Prometheus",
     "migrate": "move a guest to another node",
-    "node": "add a host to the cluster, or replace one",
+    "node": "add a host to the cluster, replace or remove one",
     "pool": "show how full the pools of disks are, and repair them",
     "preflight": "check whether a guest can move, and what it takes",
     "quorum": "show which part of a split cluster has quorum",

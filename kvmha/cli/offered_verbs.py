@@ -42,6 +42,7 @@ MEANT = {
     "guest update": ("guest set", "guest edit"),
     "host add": ("node add",),
     "host list": ("status",),
+    "host remove": ("node remove",),
     "host replace": ("node replace",),
     "host standby": ("drain",),
     "host unstandby": ("undrain",),

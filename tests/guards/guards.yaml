@@ -1179,6 +1179,46 @@ node-add-needs-members:
   tests:
     - sim/test_node_join.py::test_a_third_node_comes_last_and_needs_both_members
 
+node-remove-delays-first:
+  harm: both halves of a new pair fence each other at once
+  file: features/apply/node_removal.py
+  text: 'self._live.edit(lambda root: self._write_delays(root, pair))'
+  instead: 'pass'
+  tests:
+    - sim/test_node_removal.py::test_the_pair_has_its_delays_before_its_votes_and_one_half_survives_a_split
+
+node-remove-needs-both:
+  harm: the last other node loses its quorum with the node that leaves
+  file: features/apply/node_removal.py
+  text: 'if seen is None or not seen.is_online or seen.is_pending or seen.is_unclean:'
+  instead: 'if False:'
+  tests:
+    - sim/test_node_removal.py::test_the_third_vote_stays_while_another_node_is_lost
+
+node-remove-known-off:
+  harm: a node that may still run guests is dropped from the cluster
+  file: features/apply/node_removal.py
+  text: 'if self._is_in_ring() or (seen is not None and node not in status.off_nodes):'
+  instead: 'if False:'
+  tests:
+    - sim/test_node_removal.py::test_a_node_that_ssh_does_not_reach_has_to_be_known_to_be_off
+
+node-remove-only-data:
+  harm: a node leaves with the only current data of a guest
+  file: features/apply/node_removal.py
+  text: 'yield from removal_checks.data_errors(self._live, described, self._node)'
+  instead: 'pass'
+  tests:
+    - sim/test_node_removal.py::test_a_node_stays_for_what_only_it_has
+
+pool-path-same-folder:
+  harm: guests start from old copies of their disks in a pool's new folder
+  file: actions/pools/new_paths.py
+  text: 'if answer != "same":'
+  instead: 'if False:'
+  tests:
+    - sim/test_pool_paths.py::test_other_storage_is_refused_also_with_files_of_the_same_names
+
 adopt-would-start:
   harm: a guest is adopted, and never starts again on a node
   file: resources/virtual_domain/starting/dry_start.py

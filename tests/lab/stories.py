@@ -67,7 +67,7 @@ STORIES = {
 """The verbs, by the file below tests/ and the beginning of the test's name. ``lab`` stands for all of its own."""
 
 SLOW_STORIES = {
-    "lab/test_getting_started.py::test_a_node_is_added": "node add",
+    "lab/test_getting_started.py::test_a_node_is_added": "node add, node remove",
     "lab/test_getting_started.py::test_a_host_that_was_replaced": "node replace",
     "lab/test_drill.py::test_a_drill_that_is_aborted": "drill abort",
     "lab/drbd/test_commands.py::test_a_split_brain": "drbd heal",

@@ -6,18 +6,22 @@ test_getting_started_pair.py types the main way.
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import re
+import subprocess
 
 import pytest
 
 from kvmha.host import Host
+from kvmha.lab.guest import CONFIG_FOLDER, parse_answer
 from kvmha.lab.kvmha_package import with_agents
 from kvmha.lab.plan import make_plan
 from tests.lab import mail_server, new_hosts, package_archive, typed_page
 from tests.lab.fresh_cluster import newest
 from tests.lab.new_hosts import open_log, type_in
+from tests.lab.shared_folder import gluster_folder, share
 from tests.lab.story_lab import StoryLab
 
 DISK = "/dev/san1"
@@ -60,14 +64,29 @@ ChangeReport.step = step
 sys.exit(main(sys.argv[1:]))
 """
 
-pytestmark = [pytest.mark.timeout(3000), pytest.mark.alone, pytest.mark.covers("kvmha/features/apply/")]
+# Keeps one connection to a guest's service, and passes its answers on, one for each line.
+CLIENT = """\
+import socket, sys
+client = socket.create_connection((sys.argv[1], 7000), 60)
+answers = client.makefile()
+answers.readline()
+for line in sys.stdin:
+    client.sendall(line.encode())
+    print(answers.readline().strip(), flush=True)
+"""
+
+pytestmark = [
+    pytest.mark.timeout(3000),
+    pytest.mark.alone,
+    pytest.mark.covers("kvmha/features/apply/", "kvmha/actions/pools/new_paths.py"),
+]
 
 
 @pytest.fixture(scope="module")
 def bare(request, tmp_path_factory):
     """What the page asks for: hosts with a shared disk, the package, and an image."""
     host = Host()
-    adds_node = any(item.name == test_a_node_is_added.__name__ for item in request.session.items)
+    adds_node = any(item.name == test_a_node_is_added_and_removed.__name__ for item in request.session.items)
     lab = StoryLab(host, make_plan(f"started-{os.getpid()}", nodes=3 if adds_node else 2))
     device = ""
     try:
@@ -249,27 +268,93 @@ def test_a_replacement_continues_after_each_step_also_without_the_key_of_the_aut
     run(bare, "n2", "test ! -e /var/lib/kvmha/joining && virsh --connect qemu+tls://n1/system list")
 
 
+@contextlib.contextmanager
+def connected(lab, guest):
+    """Give a function that asks a guest for the id of its boot, always over the same connection."""
+    network = ("nsenter", f"--net=/run/netns/{lab.plan.netns}")
+    argv = (*network, "/usr/bin/python3", "-IS", "-c", CLIENT, guest.address)
+    assert any(lab.host.run(*argv, given="", timeout=90, ok=None).rc == 0 for _ in lab.host.poll(120, 1.0))
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
+
+        def ask_boot():
+            print(file=client.stdin, flush=True)
+            return parse_answer(client.stdout.readline()).boot
+
+        yield ask_boot
+
+
+def add_third_node(lab, checkout, log, description):
+    second = description[description.index("  - name: n2") : description.index("pools:")]
+    third = second.replace("n2", "n3").replace(".12", ".13")
+    lab.write_file("n1", "/root/cluster.yaml", description.replace("pools:", f"{third}pools:"))
+    assert type_in(lab, read_section(checkout, "getting-started", "1. Install"), log, every=("n3",)) == []
+    run(lab, "n3", f"cp {CONF} {PLACEHOLDER}")
+    logins, title, rest = read_section(checkout, "maintenance", "Add a node").partition("\n2. ")
+    assert type_in(lab, logins, log) == []
+    guests = list_guests(lab)
+    assert "kvmha node add n3 cluster.yaml" in run(lab, "n1", "kvmha node replace n3 cluster.yaml", ok=(2,))
+    assert len(kill_at_each_step(lab, log, "node", "add", "n3", "cluster.yaml")) >= 9
+    assert type_in(lab, title + rest, log) == []
+    run(lab, "n1", "kvmha cluster diff cluster.yaml")
+    assert (list_online(lab), list_guests(lab)) == (["n1", "n2", "n3"], guests)
+    for node in ("n1", "n2", "n3"):
+        assert "Expected votes: 3 Highest expected: 3 Total votes: 3 Quorum: 2 Flags: Quorate" in read_votes(lab, node)
+    run(lab, "n3", "virsh --connect qemu+tls://n2/system list")
+
+
+def remove_third_node(lab, checkout, log, description):
+    lab.write_file("n1", "/root/cluster.yaml", description)
+    log.write(run(lab, "n1", "kvmha node remove n3 cluster.yaml --dry-run"))
+    assert type_in(lab, read_section(checkout, "maintenance", "Remove a node"), log) == []
+    differences = run(lab, "n1", "kvmha cluster diff cluster.yaml").splitlines()
+    assert [line for line in differences if not line.startswith("guests that are not in the description")] == []
+    for node in ("n1", "n2"):
+        pair = "Expected votes: 2 Highest expected: 2 Total votes: 2 Quorum: 1 Flags: 2Node Quorate WaitForAll"
+        assert pair in read_votes(lab, node)
+        assert "n3" not in run(lab, node, "crm_mon --one-shot --inactive")
+        run(lab, node, "systemctl is-active kvmha-survivor.timer")
+    run(lab, "n3", "! systemctl is-enabled corosync pacemaker && ! systemctl is-active corosync && virsh list")
+    assert not run(
+        lab,
+        "n3",
+        "find /etc/corosync /etc/pacemaker /etc/pki /var/lib/pacemaker/cib -type f -name '*key*' -o -name 'cib.*'",
+    )
+    # The firewall of the others drops its packets.
+    run(lab, "n3", "! timeout 10 virsh --connect qemu+tls://n2/system list")
+
+
+def read_votes(lab, node):
+    return " ".join(run(lab, node, "corosync-quorumtool -s").split())
+
+
 @pytest.mark.slow
 @pytest.mark.usefixtures("started")
-def test_a_node_is_added(bare, checkout, log):
-    description = read_description(checkout)
-    second = description[description.index("  - name: n2") :]
-    bare.write_file("n1", "/root/cluster.yaml", description + second.replace("n2", "n3").replace(".12", ".13"))
-    assert type_in(bare, read_section(checkout, "getting-started", "1. Install"), log, every=("n3",)) == []
-    run(bare, "n3", f"cp {CONF} {PLACEHOLDER}")
-    logins, title, rest = read_section(checkout, "maintenance", "Add a node").partition("\n2. ")
-    assert type_in(bare, logins, log) == []
-    guests = list_guests(bare)
-    assert "kvmha node add n3 cluster.yaml" in run(bare, "n1", "kvmha node replace n3 cluster.yaml", ok=(2,))
-    assert len(kill_at_each_step(bare, log, "node", "add", "n3", "cluster.yaml")) >= 9
-    assert type_in(bare, title + rest, log) == []
-    run(bare, "n1", "kvmha cluster diff cluster.yaml")
-    assert (list_online(bare), list_guests(bare)) == (["n1", "n2", "n3"], guests)
-    for node in ("n1", "n2", "n3"):
-        votes = " ".join(run(bare, node, "corosync-quorumtool -s").split())
-        assert "Expected votes: 3 Highest expected: 3 Total votes: 3 Quorum: 2 Flags: Quorate" in votes
-    assert "n3" not in run(bare, "n1", "stonith_admin --history n3")
-    run(bare, "n3", "virsh --connect qemu+tls://n2/system list")
+def test_a_node_is_added_and_removed(bare, checkout, log, tmp_path):
+    """Meanwhile the pool gets a new path, and a client keeps its connection to a guest that visits the node."""
+    guest = bare.plan.guests[1]
+    description = f"{read_description(checkout)}pools: [{{name: nas, folder: /srv/old}}]\n"
+    bare.write_file("n1", "/root/cluster.yaml", description)
+    fencings = run(bare, "n1", "stonith_admin --history '*'")
+    with gluster_folder(tmp_path) as folder:
+        for node in ("n1", "n2", "n3"):
+            share(folder, bare.leader(node), "/srv/old")
+            share(folder, bare.leader(node), "/srv/new")
+        log.write(run(bare, "n1", "kvmha cluster apply cluster.yaml"))
+        log.write(run(bare, "n1", f"kvmha guest add {CONFIG_FOLDER}/{guest.name}.xml --override"))
+        with connected(bare, guest) as ask_boot:
+            boot = ask_boot()
+            log.write(run(bare, "n1", f"kvmha disk add {guest.name} 16M"))
+            add_third_node(bare, checkout, log, description)
+            applied = run(bare, "n1", "sed -i s,/srv/old,/srv/new, cluster.yaml && kvmha cluster apply cluster.yaml")
+            assert f"keep its old path /srv/old on all nodes, for {guest.name} until the next start" in applied
+            log.write(applied + run(bare, "n1", f"kvmha migrate {guest.name} n3"))
+            assert ask_boot() == boot
+            remove_third_node(bare, checkout, log, description.replace("/srv/old", "/srv/new"))
+            assert ask_boot() == boot
+        assert run(bare, "n1", "stonith_admin --history '*'") == fencings
+        log.write(run(bare, "n1", f"kvmha guest restart {guest.name}"))
+        assert "/srv/old is no longer needed" in run(bare, "n1", "kvmha cluster apply cluster.yaml")
+        log.write(run(bare, "n1", f"kvmha guest stop {guest.name}"))
 
 
 @pytest.mark.slow

@@ -12,8 +12,9 @@ INVARIANT = "Bystanders"
 SWITCHES_OWN_HOST = re.compile(r"systemctl.* (reboot|poweroff)|kvmha cluster shutdown")
 
 SWITCHES_NAMED_HOSTS = re.compile(
-    r"stonith_admin --reboot|kvmha (drill run|update run|fence |cluster start .*--without)"
+    r"stonith_admin --reboot|kvmha (drill run|update run|fence |cluster start .*--without|node remove)"
 )
+"""A cluster that loses its coordinator may forget that the node which it removes has left in order."""
 
 SWITCHES_ALL_HOSTS = re.compile(r"kvmha (cluster (shutdown|setup)|(update|drill) run(?!.* --(node|guest)))")
 """kvmha cluster setup tries the fencing of each new host."""

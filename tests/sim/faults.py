@@ -61,7 +61,7 @@ def inject(world, kind, node, command=None):
             node.has_controller = False
     elif kind == CUT:
         # Either side of a pair may win.
-        for hit in find_cluster(node) if node.part(Corosync).is_pair else [node]:
+        for hit in find_cluster(node) if _may_be_pair(node) else [node]:
             invariants.excuse(world, hit)
         world.cut_off(node)
     elif kind == QUORUM:
@@ -124,6 +124,12 @@ def _find_service(process):
     while process.parent and not hasattr(process, "unit"):
         process = process.parent
     return process
+
+
+def _may_be_pair(node):
+    """Tell whether a node's cluster has the votes of a pair, or gets them by the next reload."""
+    files = (each.files.find("/etc/corosync/corosync.conf") for each in find_cluster(node))
+    return node.part(Corosync).is_pair or any(file and b"two_node: 1" in file.content for file in files)
 
 
 def find_cluster(node):

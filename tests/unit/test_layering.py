@@ -75,6 +75,7 @@ MAY_IMPORT["resources"] -= {name for name in MAY_IMPORT if name.startswith("clus
 # A feature may use the verbs of another, and never its plumbing: what two of them need lies in a room below.
 # By feature, the modules of others that it may import: each is the way into a verb, or has its arguments.
 USES_VERBS = {
+    "apply": {"migration.drain", "migration.supervision"},
     "guests": {"adopt.adopt_plan", "adopt.adopt_steps", "adopt.adopt_parameters", "adopt.adopt_utilization"},
     "update": {
         "migration.drain",

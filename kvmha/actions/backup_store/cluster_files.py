@@ -95,7 +95,8 @@ def _find_home(document: Document, described: ClusterDescription | None, guest: 
 def _find_pools(document: Document, definition: str) -> dict[str, str]:
     """Return the pools of a guest's disks, by target."""
     try:
-        by_source = {disk.source: disk.pool for disk in pool_disks.read(document.records).values()}
+        disks = pool_disks.read(document.records).values()
+        by_source = {source: disk.pool for disk in disks for source in (disk.source, *disk.earlier)}
         sources = {target: name_source(disk) for target, disk in parse_hard_disks(definition).items()}
     except (UserError, ValueError):
         return {}

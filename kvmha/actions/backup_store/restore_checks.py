@@ -18,6 +18,8 @@ from kvmha.remedy import about
 from kvmha.storage.disks import find_disks, read_chain
 from kvmha.tools.domain import parse_identity
 from kvmha.tools.domain.disks import Disk, Image
+from kvmha.tools.domain.pool_paths import follow_paths
+from kvmha.tools.pacemaker.cib import Cib, pool_disks
 from kvmha.tools.restic import Restic
 
 LUKS_MAGIC = b"LUKS\xba\xbe"
@@ -26,13 +28,16 @@ AS_GUEST_SEES = 2
 """The version of facts.json from which on every disk is stored as its guest sees it."""
 
 
-def find_objections(host: Host, restic: Restic, backup: Backup, targets: Sequence[str], definition: str) -> list[str]:
+def find_objections(
+    host: Host, restic: Restic, backup: Backup, targets: Sequence[str], definition: str, live: Cib
+) -> list[str]:
     """Return what differs between a backup and the guest of this definition.
 
     Raises UserError for a disk that cannot be written at all; ResticError.
     """
     files = read_files(restic, backup)
-    then, now = (_by_target(host, xml) for xml in (files.get("domain.xml", b"<domain/>").decode(), definition))
+    stored = files.get("domain.xml", b"<domain/>").decode()
+    then, now = (_by_target(host, follow_paths(xml, pool_disks.read(live))) for xml in (stored, definition))
     if json.loads(files.get("facts.json", b"{}")).get("version", 0) < AS_GUEST_SEES:
         refuse_encrypted_bytes(
             restic, backup, [each for each in targets if each in then and then[each].image.encryption]

@@ -22,9 +22,10 @@ from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.locks import guest_lock_s
 from kvmha.tools.domain import graphics_passwords
+from kvmha.tools.domain.pool_paths import follow_paths
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
-from kvmha.tools.pacemaker.cib import Cib, Document, Element, Resource, editor, stopped_backups, target_role
+from kvmha.tools.pacemaker.cib import Cib, Document, Element, Resource, editor, pool_disks, stopped_backups, target_role
 from kvmha.tools.pacemaker.cib import guest_definitions as cib_definitions
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
@@ -269,7 +270,7 @@ def _plan(
     released: Collection[str] | None = None,
 ) -> GuestChange:
     """Return the change to a checked definition, completed, with the fields that were given."""
-    text, passwords = graphics_passwords.take_out(new.xml)
+    text, passwords = graphics_passwords.take_out(follow_paths(new.xml, pool_disks.read(live)))
     text, notes = definitions.complete(host, text, previous.xml if previous is not None else "")
     new = definitions.parse(text, source)
     tied = own.disks

@@ -75,7 +75,7 @@ class ClusterPools:
 
     def find_by_source(self, source: str) -> PoolDisk | None:
         """Return the disk that a definition means by this path or image; None if kvmha has not made it."""
-        return next((disk for disk in self.disks.values() if disk.source == source), None)
+        return next((disk for disk in self.disks.values() if source in (disk.source, *disk.earlier)), None)
 
     def find_unfinished(self, guest: str, work: str) -> tuple[PoolDisk, ...]:
         """Return the disks on which such a command for this guest was interrupted."""

@@ -1,4 +1,4 @@
-"""kvmha cluster setup, and kvmha node add and replace: the commands that prepare hosts by root's ssh."""
+"""kvmha cluster setup, and kvmha node add, replace and remove: the commands that prepare hosts by root's ssh."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ import sys
 from collections.abc import Callable
 
 from kvmha.cli.configuration import cluster_apply
+from kvmha.cli.maintenance.migration_progress import TerminalReporter
 from kvmha.cli.output import start_report
-from kvmha.features.apply import cluster_setup, difference_lines, node_join
+from kvmha.features.apply import cluster_setup, difference_lines, node_join, node_removal
 from kvmha.features.apply.apply_steps import ApplyError, ApplyOptions
 from kvmha.features.apply.cluster_setup import SetupResult
 from kvmha.features.apply.host_preparation import CertificateOptions
@@ -25,6 +26,12 @@ def set_up(args: argparse.Namespace, host: Host) -> int:
 def join_node(args: argparse.Namespace, host: Host) -> int:
     """Add a node, or replace its host. Raises UserError if that is refused."""
     return _run(args, functools.partial(node_join.join_node, host, args.join_as, args.node, args.description))
+
+
+def remove_node(args: argparse.Namespace, host: Host) -> int:
+    """Let a node leave. Raises UserError if that is refused."""
+    reporter = TerminalReporter(host, is_quiet=args.json)
+    return _run(args, functools.partial(node_removal.remove_node, host, args.node, args.description, reporter))
 
 
 def _run(args: argparse.Namespace, work: Callable[[ApplyOptions, CertificateOptions], SetupResult]) -> int:

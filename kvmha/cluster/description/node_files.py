@@ -94,16 +94,16 @@ def list_drbd_files(description: ClusterDescription) -> Iterator[NodeFile]:
 
 
 def _drbd_hosts(disk: DrbdResource, description: ClusterDescription) -> list[dict[str, Any]]:
-    """Return the hosts of a DRBD resource; a node's DRBD id is its position in cluster.yaml, and never changes."""
+    """Return the hosts of a DRBD resource; a node's DRBD id follows from that in corosync, and never changes."""
     copies = disk.nodes or tuple(node.name for node in description.nodes if node.name not in disk.diskless)
     return [
         {
             "name": node.name,
-            "id": number,
+            "id": description.node_ids[node.name] - 1,
             "address": node.addresses[description.replication.link],
             "diskless": node.name in disk.diskless,
         }
-        for number, node in enumerate(description.nodes)
+        for node in description.nodes
         if node.name in copies or node.name in disk.diskless
     ]
 

@@ -215,6 +215,7 @@ def _template_variables(description: ClusterDescription) -> dict[str, object]:
         "quorum_options": [] if wait is None or len(description.nodes) == 2 else [("wait_for_all", int(wait))],
         "msgwait": msgwait_s(description.sbd) if description.sbd else None,
         "uses_drbd": description.uses_drbd,
+        "node_ids": description.node_ids,
         "members": members,
         "link_addresses": list_link_addresses(description),
         "drbd_ports": [ports for ports, _use in list_drbd_ports(description)],

@@ -12,6 +12,7 @@ from typing import Any
 from kvmha.cluster.description import pool_validation, site_validation
 from kvmha.cluster.description.fields import notify, power
 from kvmha.cluster.description.fields.nodes import LINKS
+from kvmha.cluster.description.fields.records import count_node_ids
 from kvmha.cluster.description.resource_ids import (
     BOOTH_IDS,
     drbd_clone_id,
@@ -88,6 +89,8 @@ def _node_errors(values: Values) -> Errors:
         return
     if len(nodes) not in TEMPLATE_BY_SIZE:
         yield "nodes", f"{format_count(len(nodes), 'node')} (expected {format_list(map(str, TEMPLATE_BY_SIZE), 'or')})"
+    ids = count_node_ids(node.get("id") for node in nodes)
+    yield from _duplicates(((f"nodes[{number}].id", each) for number, each in enumerate(ids)), "id")
     by_node = {number: node["addresses"] for number, node in enumerate(nodes) if "addresses" in node}
     model, links = next(((number, addresses) for number, addresses in by_node.items() if addresses), (0, ()))
     for number, addresses in by_node.items():
@@ -161,7 +164,7 @@ def _quorum_errors(values: Values) -> Errors:
     rooms = sorted({node.get("room") or "" for node in nodes})
     if device.get("room") not in (None, *rooms):
         yield "quorum.device.room", f"{_unknown(device['room'], 'room', rooms)}; leave it out for a third place"
-    ids = [str(number) for number, _ in enumerate(nodes, 1)]
+    ids = [str(number) for number in count_node_ids(node.get("id") for node in nodes)]
     if device.get("tie_breaker") not in (None, "lowest", "highest", *ids):
         message = f"no such node id: {device['tie_breaker']} (expected lowest, highest or one of {', '.join(ids)})"
         yield "quorum.device.tie_breaker", message

@@ -18,6 +18,7 @@ from kvmha.actions.admission import (
 )
 from kvmha.actions.admission.author import find_author
 from kvmha.actions.command_frame.frame import operate
+from kvmha.actions.pools import new_paths
 from kvmha.cluster import check, facts
 from kvmha.cluster.description import cluster_yaml, description_text, pool_resources
 from kvmha.cluster.facts.records import GUEST_AGENTS
@@ -186,12 +187,13 @@ def read_wanted(host: Host, path: str) -> WantedCluster:
     described = cluster_yaml.parse_complete(host, text, path, find_kept=functools.partial(kept_secrets.find_kept, host))
     text = description_text.with_probes(text, described)
     definitions = read_definitions(host, described, path, find_author(host))
-    live = apply_plan.read_live_cib(host) if described.guests else None
+    live = apply_plan.read_live_cib(host) if described.guests or described.pools else None
+    paths = new_paths.list_new_paths(described, cib.parse(live)) if live is not None else ()
     still_open = set[str]()
-    if live is not None:
+    if live is not None and described.guests:
         described, still_open = drbd_ties.keep_open_disks(host, described, cib.parse(live))
     wanted = apply_plan.render_wanted(described)
-    return wanted.replace(text=text, definitions=definitions, still_open=tuple(sorted(still_open)))
+    return wanted.replace(text=text, definitions=definitions, still_open=tuple(sorted(still_open)), new_paths=paths)
 
 
 def plan_wanted(host: Host, wanted: WantedCluster, overwrite: Iterable[str]) -> ApplyPlan:
@@ -226,6 +228,8 @@ def find_refusal(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: Ap
     Raises UserError for errors of the check, and outside of a dry run for what no option overrides.
     """
     errors = refuse_check_errors(wanted, options)
+    if objections := list(new_paths.find_errors(host, wanted.new_paths)):
+        return join("\n", objections)
     reason = _missing_definitions(wanted, plan) or apply_steps.why_refused(plan, allows_restart=options.allows_restart)
     reason = reason or ("" if options.is_overridden else _find_lost_guests(host, wanted, plan))
     reason = reason or ("" if options.overrides_check else _find_other_drbd(host, wanted))
@@ -271,6 +275,7 @@ def carry_out(host: Host, wanted: WantedCluster, plan: ApplyPlan, options: Apply
     """Carry out a plan that is not refused, and wait until the cluster is idle. Raises ApplyError."""
     with _claim_guests(host, plan):
         manual_steps = apply_steps.ApplyRun(host, wanted, options).run(plan)
+    new_paths.report_old_paths(host, wanted.description, options.progress)
     return Applied(manual_steps=manual_steps, stopped=_wait_for_start(host, wanted, options.progress))
 
 

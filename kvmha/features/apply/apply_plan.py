@@ -5,6 +5,8 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Collection, Mapping
 
+from kvmha.actions.pools import new_paths
+from kvmha.actions.pools.new_paths import NewPath
 from kvmha.cluster.description import primary_role, render
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state.live import LiveCluster
@@ -62,6 +64,8 @@ class WantedCluster(Record):
     """By domain, the guests' definitions that the description brings."""
     still_open: tuple[str, ...] = ()
     """The DRBD resources that guests keep beyond the description, until their QEMU has let go."""
+    new_paths: tuple[NewPath, ...] = ()
+    """The pools whose folder gets another path."""
     starts_services: bool = False
     """The quorum device and sbd will run by the time that this is applied."""
 
@@ -297,6 +301,7 @@ def apply_differences(
     digests = differences.digests_after(comparison, live, {difference.item.id for difference in chosen})
     if digests != applied_digests.read(live):
         applied_digests.write(root, digests)
+    new_paths.write(root, wanted.new_paths)
 
 
 def make_editor(

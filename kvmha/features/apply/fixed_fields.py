@@ -33,7 +33,8 @@ def find_node_errors(plan: ApplyPlan, path: str) -> Iterator[str]:
         if change.live is None:
             yield with_remedy(f"{node}: not a member of the cluster yet", advise(("kvmha", "node", "add", node, path)))
         elif change.wanted is None:
-            yield f"{node}: a member that is not described (remove the node first; for a new name, then add it again)"
+            remove = advise(("kvmha", "node", "remove", node, path), condition="if it is to leave, run")
+            yield with_remedy(f"{node}: a member that is not described", remove, "for a new name, then add it again")
         else:
             yield f"{node}: has the id {change.live}, which cannot change (keep the nodes in their order)"
 

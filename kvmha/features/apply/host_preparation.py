@@ -125,18 +125,20 @@ class HostPreparation:
         refusal = "another command sets up the hosts"
         return lock.hold_everywhere(self.shell.access, self.shell.names, SETUP_LOCK, refusal)
 
-    def refuse_foreign(self) -> None:
-        """Refuse hosts that belong to another cluster, also to one of the same name."""
+    def refuse_foreign(self, leaving: str = "") -> None:
+        """Refuse hosts that belong to another cluster, also to one of the same name; ``leaving`` is not described."""
         errors = [self.surveys[name].describe_foreign() for name in self.list_hosts(FOREIGN)]
         used = [name for name in self.list_hosts(MEMBER) if self.surveys[name].is_in_use]
         if len({self.surveys[name].key_digest for name in used}) > 1:
             problem = f"in different clusters named {self.description.cluster}: their /etc/corosync/authkey differ"
             errors.append(f"{', '.join(used)}: {problem} (correct the nodes in cluster.yaml)")
         for name in self.list_hosts(MEMBER):
-            others = ", ".join(node for node in find_nodes(self.surveys[name].conf) if node not in self.surveys)
+            others = [node for node in find_nodes(self.surveys[name].conf) if node not in (*self.surveys, leaving)]
             if others:
-                remedy = "add it to cluster.yaml, or remove it with pcs cluster node remove"
-                errors.append(f"{name}: in a cluster with {others}, which is not described ({remedy})")
+                words = ("kvmha", "node", "remove", others[0], "cluster.yaml")
+                remedy = advise(words, condition="add it to cluster.yaml, or run", blanks=["cluster.yaml"])
+                problem = f"{name}: in a cluster with {', '.join(others)}, which is not described"
+                errors.append(with_remedy(problem, remedy))
         refuse(errors)
 
     def check(self, wanted: CertificateOptions) -> certificates.CertificatePlan:

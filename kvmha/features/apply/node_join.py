@@ -241,11 +241,11 @@ class NodeJoin:
                         "address of the old one)"
                     )
             return
-        # The ids of DRBD 9 follow from the order too.
-        if list(described)[-1] != node:
+        # The ids of DRBD 9 follow from them too.
+        if list(described)[-1] != node and corosync_nodes.find_other_ids(self._conf, self._wanted.corosync):
             yield f"{node}: not the last node in {path} (a new node comes last: the order gives the nodes their ids)"
         elif any(section.value("nodeid") == described[node].value("nodeid") for section in listed.values()):
-            yield f"{node}: its id {described[node].value('nodeid')} is taken (add it with pcs cluster node add)"
+            yield f"{node}: its id {described[node].value('nodeid')} is taken (give it another one in {path})"
         links = _list_links(listed[self._shell.here])
         if _list_links(described[node]) != links:
             yield f"{node}: has other links than the cluster (expected {', '.join(links)})"

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from kvmha.cluster.description.fields.nodes import AT_ONCE, DEVICE, FENCING_DELAY_S, NETWORK, SBD
+from kvmha.cluster.description.fields.nodes import AT_ONCE, DEVICE, FENCING_DELAY_S, HIGHEST_NODE_ID, NETWORK, SBD
 from kvmha.cluster.description.node_offers import NO_OFFER
 from kvmha.cluster.description.yaml_reader import Field, defaults
 from kvmha.cluster.facts import Facts
@@ -49,8 +49,13 @@ def describe_nodes(host: Host, facts: Facts, ring: Ring, live: Cib) -> Values:
     """Return the fields nodes, quorum, timing, network and sbd."""
     ordered = sorted(ring.nodes, key=lambda node: node.nodeid or 0)
     network = {"link_mode": ring.link_mode, "crypto_cipher": ring.cipher, "crypto_hash": ring.hash, "mtu": ring.mtu}
+    nodes = [_describe_node(host, facts, live, node) for node in ordered]
+    ids = [node.nodeid or 0 for node in ordered]
+    for values, before, own in zip(nodes, (0, *ids), ids):
+        if before + 1 < own <= HIGHEST_NODE_ID:
+            values["id"] = own
     return {
-        "nodes": [_describe_node(host, facts, live, node) for node in ordered],
+        "nodes": nodes,
         "quorum": _describe_quorum(ring, facts.server_rooms.device),
         "timing": _describe_timing(facts, ring, live),
         "network": without_defaults(network, NETWORK),

@@ -21,8 +21,9 @@ from kvmha.storage.definition_copies import NodeCopy
 from kvmha.store.blocks import DEFINITIONS
 from kvmha.tools.domain import boot_order, graphics_passwords
 from kvmha.tools.domain.genid import follow_genid
+from kvmha.tools.domain.pool_paths import follow_paths
 from kvmha.tools.pacemaker import guest_definitions
-from kvmha.tools.pacemaker.cib import Element, own_properties
+from kvmha.tools.pacemaker.cib import Element, own_properties, pool_disks
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
 
@@ -53,6 +54,7 @@ def undo_change(host: Host, name: str, revision: int | None, options: ChangeOpti
         revisions = list_revisions(store.live, name, options.warn)
         followed = [each.replace(xml=old_configurations.follow_disks(revisions, each)) for each in revisions]
         followed = [each.replace(xml=renamed_definition.follow_rename(each.xml, current.xml)) for each in followed]
+        followed = [each.replace(xml=follow_paths(each.xml, pool_disks.read(store.live.records))) for each in followed]
         followed = [each.replace(xml=follow_genid(each.xml, current.xml)) for each in followed]
         if not boot_order.read_boot_once(current.xml):
             # That start is over.

@@ -183,8 +183,9 @@ def _refuse_changed_disks(host: Host, backup: Backup, request: InPlaceRequest, d
 def _find_objections(host: Host, restic: Restic, backup: Backup, targets: Sequence[str]) -> list[str]:
     """Return how the guest, or these disks of it, are not those of a backup. Raises UserError, CommandError."""
     try:
-        definition = read_definition(host, LiveCluster(host).document, backup.guest)
+        document = LiveCluster(host).document
+        definition = read_definition(host, document, backup.guest)
     except UserError as error:
         remedy = "--as FOLDER writes its disks and its definition to files, for kvmha guest add"
         raise UserError(str(error) + f"; --add adds it from the backup, if it runs nowhere else; {remedy}") from None
-    return restore_checks.find_objections(host, restic, backup, targets, definition)
+    return restore_checks.find_objections(host, restic, backup, targets, definition, document.records)

@@ -16,7 +16,8 @@ from kvmha.remedy import about
 from kvmha.tools.domain import boot_order, differences, drives, new_machine
 from kvmha.tools.domain.disks import parse_hard_disks
 from kvmha.tools.domain.genid import follow_genid
-from kvmha.tools.pacemaker.cib import Document
+from kvmha.tools.domain.pool_paths import follow_paths
+from kvmha.tools.pacemaker.cib import Document, pool_disks
 
 
 def find_definition(document: Document, guest: str, record: SnapshotRecord) -> str:
@@ -27,7 +28,8 @@ def find_definition(document: Document, guest: str, record: SnapshotRecord) -> s
     if not record.definition or not live_cluster.find_params(document, guest).get("definition"):
         return ""
     current = change.read_kept_text(document, guest)
-    xml = boot_order.with_boot_once(renamed_definition.follow_rename(record.definition, current), "")
+    xml = follow_paths(record.definition, pool_disks.read(document.records))
+    xml = boot_order.with_boot_once(renamed_definition.follow_rename(xml, current), "")
     loaded = {drive.source for drive in drives.list_drives(current)}
     for drive in (drive for drive in drives.list_drives(xml) if drive.source and drive.source not in loaded):
         xml = drives.with_medium(xml, drive.target, "")

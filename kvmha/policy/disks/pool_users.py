@@ -74,7 +74,7 @@ class DiskUsers(Record):
 def list_names(disk: PoolDisk) -> tuple[str, ...]:
     """Return the names by which a definition can mean a disk, also while its device is not there."""
     if disk.kind != "drbd":
-        return (disk.source,)
+        return (disk.source, *disk.earlier)
     group = disk.place.partition("/")[0]
     mapped = "-".join(part.replace("-", "--") for part in (group, disk.name))
     links = (f"drbd{disk.minor}", f"drbd/by-res/{disk.name}", f"drbd/by-disk/{group}/{disk.name}")

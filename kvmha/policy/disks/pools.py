@@ -51,7 +51,7 @@ class PoolDisk(Record):
     target: str
     """For whom it was made. Who uses it now is told by the definitions alone."""
     place: str = ""
-    """The thin pool, the folder, or Ceph's pool, as it was when the disk was made."""
+    """The thin pool, the folder, or Ceph's pool."""
     source: str = ""
     """As a definition names it: the path of a device or file, or POOL/IMAGE of Ceph."""
     state: PoolDiskState = MAKING
@@ -77,6 +77,8 @@ class PoolDisk(Record):
     """Digests of the request that made the disk with its guest: of the arguments, and of the source's state."""
     is_made_whole: bool = False
     """On DRBD, it is younger than kvmha 0.4.0, whose later replicas of a disk lacked data."""
+    earlier: tuple[str, ...] = ()
+    """The sources that it had before its folder got a new path."""
 
     @property
     def is_left_over(self) -> bool:

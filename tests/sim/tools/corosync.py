@@ -111,7 +111,10 @@ class Corosync:
         return tuple(
             (other.node.name, other.node.boots, other.process.pid)
             for other in others
-            if other.is_running and other.cluster == self.cluster and other.node.name in self.ids
+            if other.is_running
+            and other.cluster == self.cluster
+            and other.node.name in self.ids
+            and self.node.name in other.ids
         )
 
     def is_busy(self):

@@ -11,7 +11,7 @@ from kvmha.tools.pacemaker import cib as product_cib
 from kvmha.tools.pacemaker.cib.node_status import PROBE_ANSWERS
 from tests.sim.programs import Exit, NotPlayed, program
 from tests.sim.tools import elections, fencing_levels, real_pacemaker
-from tests.sim.tools.cib import format_element, parse, without_version
+from tests.sim.tools.cib import format_element, parse, remove, without_version
 from tests.sim.tools.controller import format_time, time_options
 from tests.sim.tools.corosync import Corosync
 from tests.sim.tools.executor import Action
@@ -276,6 +276,12 @@ def cpgtool(process):
 def crm_node(process):
     if process.argv[1:] == ("--partition",):
         return "".join(f"{member.node.name} " for member in connect(process).members) + "\n"
+    if process.argv[1:3] == ("--force", "--remove"):
+        partition = connect(process)
+        entries = "configuration/nodes/node[@uname=$name] | status/node_state[@uname=$name]"
+        remove(partition.cib.root.xpath(entries, name=process.argv[3]))
+        partition.cib.touch(configuration=True)
+        return partition.configuration_changed()
     if process.argv[1:] != ("--name",):
         raise NotPlayed(process.argv)
     connect(process)

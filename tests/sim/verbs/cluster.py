@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import re
+
 from kvmha.store.files import JOINING
 from tests.sim import clusters, invariants, mains
 from tests.sim.driver import Case
 from tests.sim.guests import STOP
 from tests.sim.tools import timers
+from tests.sim.tools.corosync import Corosync
 from tests.sim.violation import Violation
 from tests.sim.world import World
 
@@ -122,6 +125,52 @@ def new_host():
     return world
 
 
+def leave_out(world, name):
+    """Write the cluster's description on n1, without a node and the wishes for it."""
+    text = edit_description(world, "", "").nodes["n1"].files.read(DESCRIPTION).decode()
+    text = re.sub(rf"  - name: {name}\n(    .*\n)+|, prefers: {name}", "", text)
+    world.nodes["n1"].files.put(DESCRIPTION, text)
+    return world
+
+
+def check_votes(world):
+    """Check that no node counts as half of a pair while a third is a member, or while both would fence at once."""
+    for daemon in (node.part(Corosync) for node in world.nodes.values()):
+        if daemon.is_running and daemon.is_pair and len(daemon.members) > 2:
+            raise Violation("a pair has two nodes", f"{daemon.node.name} sees {daemon.members}")
+    for partition in invariants.find_partitions(world):
+        is_pair = any(member.node.part(Corosync).is_pair for member in partition.members)
+        if is_pair and not partition.cib.root.xpath("//nvpair[@name='pcmk_delay_base']"):
+            raise Violation("one half of a pair fences first", "no fence device has a delay")
+
+
+@clusters.stored
+def three_members():
+    """Return the pair with n3 added, where db1 runs."""
+    world = third_host()
+    world.kvmha("n1", f"node add n3 {DESCRIPTION}", rc=0)
+    clusters.add_guest(world, "n1", "db1", "raw", fields="prefers=n3")
+    world.watchers.append(check_votes)
+    return world
+
+
+@clusters.stored
+def third_left_out():
+    return leave_out(three_members(), "n3")
+
+
+def has_left(world, name="n3"):
+    """Tell whether the two others are the pair of n1's cluster.yaml, and a host has nothing of their cluster."""
+    partitions = invariants.find_partitions(world)
+    daemons = [member.node.part(Corosync) for partition in partitions for member in partition.members]
+    return (
+        [(each.is_pair, each.expected) for each in daemons] == [(True, 2)] * 2
+        and not partitions[0].cib.root.xpath("//*[contains(@id, $name) or @uname=$name or @value=$name]", name=name)
+        and not any(world.nodes[name].files.find(f"/etc/corosync/{file}") for file in ("authkey", "corosync.conf"))
+        and world.run("n1", "kvmha", "cluster", "diff", DESCRIPTION).out.endswith("no differences\n")
+    )
+
+
 @clusters.stored
 def wrong_survivor():
     """Return that pair, with the more important guest on n2, and no delay of fencing for it."""
@@ -174,6 +223,7 @@ CASES = [
         spared=LAST_MEMBER,
         points=8,
     ),
+    Case(f"node remove n3 {DESCRIPTION}", has_left, third_left_out, points=15),
     Case("survivor --apply", exits_with_0("survivor"), wrong_survivor, points=8),
     Case("fence prove", exits_with_0("fence prove --show"), old_proofs, points=5),
     Case("cluster facts --publish", has_published, nothing_published, points=5),

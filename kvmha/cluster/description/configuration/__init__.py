@@ -27,12 +27,12 @@ def build_configuration(description: ClusterDescription) -> Configuration:
     )
     nodes = (
         Node(
-            id=str(number),
+            id=str(description.node_ids[node.name]),
             name=node.name,
             utilization=resources.node_utilization(node, is_counted=is_counted),
             attributes=node_attributes(node, description),
         )
-        for number, node in enumerate(description.nodes, 1)
+        for node in description.nodes
     )
     parts = (
         *fence_devices.fence_device_parts(description),

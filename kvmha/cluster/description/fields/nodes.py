@@ -16,6 +16,9 @@ AT_ONCE = "at-once"
 LINKS = 8
 """knet knows the links 0 to 7 (corosync.conf(5), linknumber)."""
 
+HIGHEST_NODE_ID = 32
+"""DRBD 9 has the ids 0 to 31, and a node's is one less than in corosync."""
+
 ROOM_NAME = "a name of at most 32 letters, digits, _ and -"
 
 FROM_NODE_NAME = "set from the node's name (leave it out)"
@@ -138,6 +141,14 @@ NODE = (
         "lost together, with their fence devices: checks, status and whatif then cover the loss of each server "
         "room.",
         expects=ROOM_NAME,
+    ),
+    number_field(
+        "id",
+        "",
+        1,
+        HIGHEST_NODE_ID,
+        help="The node's id in corosync, which never changes: give it when a node before this one has left. "
+        "Default: one more than the node before. Only kvmha cluster setup gives it to a new cluster; pcs does not.",
     ),
 )
 

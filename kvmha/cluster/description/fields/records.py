@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from kvmha.policy.sites.site import SiteSettings
 from kvmha.record import Record
@@ -37,6 +37,15 @@ class Node(Record):
     cpu: tuple[str, ...] | None
     room: str | None = None
     """Its server room."""
+    id: int | None = None
+
+
+def count_node_ids(given: Iterable[int | None]) -> list[int]:
+    """Return the ids of the nodes in their order; one that is not given follows that of the node before."""
+    ids = [0]
+    for number in given:
+        ids.append(number or ids[-1] + 1)
+    return ids[1:]
 
 
 class QuorumDevice(Record):
@@ -353,6 +362,11 @@ class ClusterDescription(Record):
     site: SiteSettings | None = None
     power: Power | None = None
     new_guests: NewGuests | None = None
+
+    @property
+    def node_ids(self) -> dict[str, int]:
+        """Return each node's id in corosync, by its name."""
+        return dict(zip((node.name for node in self.nodes), count_node_ids(node.id for node in self.nodes)))
 
     @property
     def ups_by_node(self) -> dict[str, str]:
