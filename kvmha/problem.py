@@ -46,19 +46,8 @@ EFFECTS: dict[Level, str] = {
 
 LEVELS = {word: level for level, word in (*SEVERITIES.items(), *EFFECTS.items())}
 
-POINT_KEYS = (
-    "name",
-    "level",
-    "said",
-    "remedy",
-    "guests",
-    "summary",
-    "part",
-    "subjects",
-    "is_explained",
-    "blocks",
-    "remedies",
-)
+_DIAGNOSIS_KEYS = ("part", "subjects", "is_explained")
+POINT_KEYS = ("name", "level", "said", "remedy", "guests", "summary", *_DIAGNOSIS_KEYS, "blocks", "remedies")
 CAUTION_KEYS = ("code", "severity", "subject", "said")
 PLACEMENT_KEYS = ("code", "subject", "place", "numbers", "said")
 PREFLIGHT_KEYS = ("code", "effect", "said", "numbers")

@@ -15,6 +15,12 @@ from kvmha.store.files import ALERT_PROGRAMS
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from kvmha.host import Host
+    from kvmha.problem import Problem
+
+OVER = "over"
+"""The kind of the alert that says that another one has ended."""
+
+TIMEOUT_S = 30.0
 
 PROGRAM_TIMEOUT_S = 15.0
 """Seconds for one program."""
@@ -27,7 +33,7 @@ SYSLOG_PRIORITY = 1
 
 
 class Alert(Record):
-    """An alert: something that people have to know."""
+    """The message that people get: about a problem, its end, a test, or a report."""
 
     kind: str
     """The kind of the alert, for programs, such as ``drbd-split-brain``."""
@@ -51,9 +57,14 @@ class Alert(Record):
     """Its sender never repeats it, so one like it is news at any time."""
 
 
-def tell(host: Host, kind: str, subject: str, sentence: str) -> None:
-    """Send an alert that is one sentence, within half a minute. Never raises."""
-    send(host, Alert(kind=kind, subject=subject, sentence=sentence), seconds=30.0)
+def from_problem(problem: Problem) -> Alert:
+    """Return the alert about a problem, whose code is its kind."""
+    return Alert(kind=problem.code, subject=problem.subject or ", ".join(problem.subjects), sentence=str(problem))
+
+
+def tell(host: Host, problem: Problem) -> None:
+    """Send the alert about a problem, within half a minute. Never raises."""
+    send(host, from_problem(problem), seconds=TIMEOUT_S)
 
 
 def send(

@@ -55,6 +55,7 @@ URGENT_KINDS = (
     "incident",
     "node-lost",
     "node-not-fenced",
+    "share-failed",
 )
 """Kinds that do not count towards the limit of an hour, and are sent beyond it."""
 
@@ -133,11 +134,11 @@ def check_rate(
 
     def edit(state: dict[str, Any]) -> Decision:
         events = state.get("seen", [])
-        this = f"{event} {_key(alert)}"
+        this = f"{event} {make_key(alert)}"
         if event and this in events:
             return False, 0, state
         is_told, held_back, new_state = decide_sending(
-            state, _key(alert), now=host.wall_clock(), channels=channels, urgent=is_urgent(alert)
+            state, make_key(alert), now=host.wall_clock(), channels=channels, urgent=is_urgent(alert)
         )
         return is_told, held_back, {**new_state, "seen": [*events, this][-MAX_EVENTS:]} if event else new_state
 
@@ -150,13 +151,14 @@ def _count_as_held_back(host: Host, alert: Alert, held_back: int, recipient: str
 
     def edit(state: dict[str, Any]) -> Decision:
         sent = state.get("sent", [])
-        last = {**state.get("last", {}), _key(alert): [0.0, held_back + 1]}
+        last = {**state.get("last", {}), make_key(alert): [0.0, held_back + 1]}
         return True, 0, {**state, "last": last, "sent": sent if is_urgent(alert) else sent[:-1]}
 
     update_state(host, edit, recipient)
 
 
-def _key(alert: Alert) -> str:
+def make_key(alert: Alert) -> str:
+    """Return what alerts that repeat each other have in common."""
     return f"{alert.kind} {alert.subject}"
 
 

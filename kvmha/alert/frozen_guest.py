@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from kvmha import alert
 from kvmha.host import Host
-from kvmha.remedy import advise, with_remedy
+from kvmha.problem import Problem
+from kvmha.remedy import advise
 
 PROGRAM = """\
 import sys
@@ -22,6 +23,6 @@ def alert_argv(guest: str) -> tuple[str, ...]:
 
 def main(guest: str) -> None:
     """Send it."""
-    problem = f"{guest}: its file systems may still be frozen for a backup or a snapshot: its guest agent is silent"
+    message = "its file systems may still be frozen for a backup or a snapshot: its guest agent is silent"
     remedy = advise(f"kvmha guest restart {guest} --force", condition="if its console shows that it hangs:")
-    alert.tell(Host(), "guest-frozen", guest, with_remedy(problem, remedy))
+    alert.tell(Host(), Problem(code="guest-frozen", subject=guest, said=message, remedy=remedy))

@@ -30,7 +30,8 @@ from kvmha.errors import UserError
 from kvmha.host import NOTE_LIMIT_S, CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.fencing.power_agents import POWER_ON_NODES, power_on_error
-from kvmha.remedy import advise, with_remedy
+from kvmha.problem import Problem
+from kvmha.remedy import advise, problem_of
 from kvmha.store.attributes import SHUTTING_DOWN, UPS_STANDBY
 from kvmha.store.files import POWER_ON_NOTES, STANDBY_NOTES
 from kvmha.tools.pacemaker import crm_mon, crm_node, stonith_admin
@@ -118,9 +119,9 @@ def _is_stale_join(host: Host, status: ClusterStatus, node: str) -> bool:
 
 def _tell_of_wait(host: Host, status: ClusterStatus, node: str) -> None:
     here = own_name(host, (each.name for each in status.nodes))
-    problem = f"{node}: fenced, but Pacemaker waits for its return. No guest starts, and guests on DRBD stand still. "
-    remedy = advise(f"kvmha cluster start --without {node}", node=here, condition=f"If {node} does not boot, run")
-    alert.tell(host, "node-awaited", node, problem + remedy)
+    message = "fenced, but Pacemaker waits for its return. No guest starts, and guests on DRBD stand still"
+    remedy = advise(f"kvmha cluster start --without {node}", node=here, condition=f"if {node} does not boot, run")
+    alert.tell(host, Problem(code="node-awaited", subject=node, said=message, remedy=remedy))
 
 
 def _find_last(host: Host, status: ClusterStatus, node: str, *results: str) -> FenceEvent | None:
@@ -163,7 +164,8 @@ def run(environ: Mapping[str, str], host: Host) -> int:
         host.sleep(SETTLE_S)
     error, is_decided = _ensure_power_on(host, node, is_loop=is_loop)
     if error == IN_LOOP:
-        alert.tell(host, "boot-loop", node, with_remedy(*boot_loop.describe(node, boot_loop.read(host, node))))
+        message, remedy = boot_loop.describe(node, boot_loop.read(host, node))
+        alert.tell(host, Problem(code="boot-loop", subject=node, said=problem_of(message), remedy=remedy))
         return 0
     if error:
         _send_alert(host, node, error)
@@ -227,9 +229,8 @@ def _switch_on(host: Host, status: ClusterStatus, node: str, *, is_loop: bool, i
         # A node that is on already stays on.
         host.run(*stonith_admin.on_argv(node), timeout=stonith_admin.ON_LIMIT + 5.0)
         if is_loop:
-            alert.tell(
-                host, "boot-loop", node, f"{node}: in a boot loop, but switched on: guests need its data or vote"
-            )
+            message = "in a boot loop, but switched on: guests need its data or vote"
+            alert.tell(host, Problem(code="boot-loop", subject=node, said=message))
     return error
 
 
@@ -314,7 +315,8 @@ def _power_on_noted(host: Host, node: str, timeout: float, *, is_dry_run: bool) 
 
 
 def _send_alert(host: Host, node: str, error: str) -> None:
-    alert.tell(host, "power-on-failed", node, f"{node}: fenced, and cannot be switched on again: {error}")
+    message = f"fenced, and cannot be switched on again: {error}"
+    alert.tell(host, Problem(code="power-on-failed", subject=node, said=message))
 
 
 def main() -> NoReturn:

@@ -9,7 +9,7 @@ from kvmha.alert import Alert, channels
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
-from kvmha.nodes.calls import Call, Named
+from kvmha.nodes.calls import Call, Named, refuse_old_nodes
 from kvmha.nodes.parallel import run_parallel
 from kvmha.record import Record
 from kvmha.store.attributes import ALERT_TEST
@@ -38,6 +38,8 @@ def send_tests(host: Host, *, is_dry_run: bool) -> list[NodeTrial]:
     """Have all members send a test; a dry run names this node's recipients. Raises UserError, CommandError."""
     live = LiveCluster(host)
     status = live.find_status()
+    if status is not None:
+        refuse_old_nodes(live.access, live.list_online())
     if is_dry_run:
         names = (*alert.find_programs(host), *channels.name_channels(alert_conf.read_channels(host)))
         return [

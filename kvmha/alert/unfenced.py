@@ -60,10 +60,12 @@ def _note_in_ledger(host: Host, nodes: list[str]) -> None:
     """Spare people the watch's alert for the same cause, and have it say when that is over."""
     with contextlib.suppress(CommandError, ImportError):
         from kvmha.alert import ledger
-        from kvmha.policy.protection.alarms import HOST_DOWN, NOT_FENCED, Notice
+        from kvmha.policy.protection.alarms import HOST_DOWN, NOT_FENCED, Alarm
+        from kvmha.problem import Problem
 
         known = ledger.query(host)
-        told = (Notice(kind=HOST_DOWN, subjects=(node,), said=f"{node} is lost", stage=NOT_FENCED) for node in nodes)
+        lost = (Problem(code=HOST_DOWN, subjects=(node,), said=f"{node} is lost") for node in nodes)
+        told = (Alarm(problem=problem, stage=NOT_FENCED) for problem in lost)
         ledger.publish(host, known.replace(alarms=(*known.alarms, *told)))
 
 

@@ -73,7 +73,7 @@ ALERT_LEDGER = Private(
 )
 DUE_ALERTS = Private(place="kvmha-due-alerts", content="since when alerts wait", record="Waits", format=1, zlib_level=6)
 DRILL_TIMES = Private(place="kvmha-drill", content="when its last drill ran", record="Drill", format=1, zlib_level=6)
-TIGHT_POOLS = Private(place="kvmha-tight-pools", content="the node's thin pools that are nearly full: `GROUP/POOL`")
+TIGHT_POOLS = Private(place="kvmha-tight-pools", content="the node's thin pools that fill up: `GROUP/POOL[:filling]`")
 REPORT_SENT = Private(place="kvmha-report-sent", content="the date of the last daily report")
 REPORT_FAILURES = Private(place="kvmha-report-failures", content="how often the node could not send it: `DATE/COUNT`")
 START_WAIT = Private(place="kvmha-waits-", content="for whom a guest waits: `SINCE GUEST,GUEST`")

@@ -159,6 +159,9 @@ MIGRATION_CHECKS = File(
     place=f"{LIB}/migration-checks/", content="checks after migrations", record="dict", suffix=".json", ends_line=True
 )
 OUTAGES = File(place=f"{LIB}/outages.json", content="measured failovers", record="StoredOutages", is_secret=True)
+OPEN_ALERTS = File(
+    place=f"{LIB}/open-alerts/", content="alerts that are not over", record="OpenAlert", suffix=".json", is_secret=True
+)
 POOL_SAMPLES = File(place=f"{LIB}/pools/latest.json", content="how full the pools are", record="LatestSamples")
 POOL_HISTORY = File(
     place=f"{LIB}/pools/history.json", content="how full the pools were", record="PoolHistory", json_options=COMPACT

@@ -56,7 +56,7 @@ class Guest:
         self.journal = []
         self.alerts = []
         self.ahead_s = NOON - time.time()
-        self.sh("find . -mindepth 1 -delete")
+        self.sh("find . -mindepth 1 -delete; rm -rf /var/lib/kvmha/open-alerts")
         self.workplace = Workplace(self.folder)
         self.new_cluster()
 

@@ -70,6 +70,8 @@ def test_damage_is_found_and_repaired_as_the_manual_says(guest, harm):
     if ids:
         guest.kvmha(f"remove web1 {' '.join(ids)} --confirm web1")
     assert guest.kvmha("verify").endswith(": whole\n")
+    guest.node.kvmha(("backup", "run", "--due"))
+    assert [alert.kind for alert in guest.alerts] == ["backup-damaged", "over"]
     for backup in guest.backups():
         assert guest.restored(f"--id {backup['id']}") == guest.digests()
     guest.kvmha("status")

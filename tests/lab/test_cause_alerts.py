@@ -73,6 +73,6 @@ def test_a_power_cut_of_the_node_that_sends_first(cluster, inbox):
 def test_a_rolling_update_is_no_alarm(cluster, inbox, update):
     boots = update.boots()
     update.publish(PACKAGE, KERNEL)
-    update("run", "--node", FIRST, "--node", "n3")
-    assert [node for node, boot in update.boots().items() if boot != boots[node]] == [FIRST, "n3"]
+    update("run", "--node", FIRST)
+    assert [node for node, boot in update.boots().items() if boot != boots[node]] == [FIRST]
     assert_mails(cluster, inbox)

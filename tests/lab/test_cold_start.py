@@ -419,7 +419,7 @@ def test_one_command_ends_the_wait_for_a_node_that_has_won_the_election_as_it_di
         (winner,) = set(pair.nodes) - {survivor}
         pair.lab.power(winner, "dead")
         command = (*START, "--without", winner)
-        told = f"If {winner} does not boot, run on {survivor}: {' '.join(command)}"
+        told = f"if {winner} does not boot, run on {survivor}: {' '.join(command)}"
         pair.wait("people are told", lambda: told in read_journal(pair, survivor, "-t", "kvmha"))
         assert " ".join(command) in " ".join(pair.run(survivor, "kvmha", "status", ok=None).out.split())
         assert list_waiting() == [survivor]

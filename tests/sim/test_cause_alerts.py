@@ -10,9 +10,12 @@ import pytest
 from tests.sim import clusters, invariants, lost_redundancy, mailboxes, pair, repeated_faults
 from tests.sim.dead_disks import fail_disk
 from tests.sim.described import DESCRIPTION, describe
+from tests.sim.ill_walk import pair_with_address as on_drbd
 from tests.sim.test_causes import FAULTS
 from tests.sim.test_drills import finish, start
+from tests.sim.verbs import backups
 from tests.sim.verbs.cluster import bare_hosts
+from tests.sim.verbs.disks import DAY_S
 from tests.sim.verbs.updates import outdated
 
 pytestmark = [pytest.mark.covers("kvmha/alert/", "kvmha/features/reconcile/", "kvmha/policy/protection/")]
@@ -37,22 +40,60 @@ def wait(world, seconds=TOLD_S):
         world.sleep(15)
 
 
+def connect_at_rest(world):
+    """New recipients wake the watch; afterwards only the fault can."""
+    wait(mailboxes.connect(world), 30)
+    return world
+
+
 @pytest.mark.slow(rare="twenty faults, each with the status of all nodes at each turn of the watch")
 @pytest.mark.lasting_fault("the fault that is to be named")
 @pytest.mark.parametrize("fault", FAULTS)
-def test_a_fault_is_one_mail_with_its_cause_and_its_remedy(fault):
+def test_a_fault_is_the_first_line_of_status_and_one_mail_with_its_remedy(fault):
     build, begin, _part, beginning, remedy = FAULTS[fault]
-    world = mailboxes.connect(build())
+    world = connect_at_rest(build())
     begin(world)
     wait(world, 180)
     mails = mailboxes.take(world)
+    cause = world.kvmha("n2", "status", rc=1).out.split("\n\n")[1]
     repeated_faults.end_all(world)
-    print(*(f"{mail['Subject']}\n{mail.get_content()}" for mail in mails), sep="\n")
+    print(cause, *(f"Subject: {mail['Subject']}\n{mail.get_content()}" for mail in mails), sep="\n\n")
+    assert re.match(beginning, cause)
     subjects = [mail["Subject"].removeprefix("[kvmha] ") for mail in mails]
     wanted = OTHERWISE.get(fault, [f"demo: {beginning}"])
     assert len(subjects) == len(wanted), subjects
     assert all(map(re.match, wanted, subjects)), subjects
     assert all(remedy in mail.get_content() for mail in mails[-1:])
+
+
+@pytest.mark.in_turns
+@pytest.mark.lasting_fault("the pool stays as full")
+def test_a_pool_that_fills_up_is_told_within_a_minute():
+    world = connect_at_rest(on_drbd())
+    pair.fill_pool(world, "n2", 83.0)
+    wait(world, 60)
+    assert [subject.partition(",")[0] for subject in mailboxes.take_subjects(world)] == [
+        "demo: pool fast: 83 % used on n2"
+    ]
+
+
+@pytest.mark.in_turns
+def test_a_failed_backup_is_over_when_any_node_has_made_one():
+    def run_timers():
+        for node in world.nodes:
+            world.kvmha(node, "backup run --due")
+        return mailboxes.take_subjects(world)
+
+    world = backups.with_backup()
+    files = world.nodes["n1"].files
+    files.rename(backups.REPOSITORY, f"{backups.REPOSITORY}.away")
+    world.skip_time(3 * DAY_S)
+    mailboxes.connect(world)
+    assert (run_timers(), run_timers()) == (["n1: backup-failed web1", "n2: backup-failed db1"], [])
+    files.rename(f"{backups.REPOSITORY}.away", backups.REPOSITORY)
+    world.kvmha("n1", "migrate web1 n3", rc=0)
+    world.kvmha("n3", "backup run --all", rc=0)
+    assert (run_timers(), run_timers()) == (["n1: over: backup-failed web1", "n2: over: backup-failed db1"], [])
 
 
 @pytest.mark.in_turns
@@ -192,3 +233,17 @@ def test_a_replica_that_does_not_start_on_its_dead_disk_is_no_further_alarm(is_g
     wait(world, 420)
     assert [mail["Subject"] for mail in mailboxes.take(world)] == []
     assert "does not run on n1" not in world.kvmha("n2", "status").out
+
+
+@pytest.mark.in_turns
+@pytest.mark.lasting_fault("the disk stays dead")
+def test_a_dead_disk_is_not_over_because_its_host_boots_and_has_not_tried_it_yet():
+    world = mailboxes.connect(pair.pair())
+    fail_disk(world, "n1")
+    wait(world)
+    assert len(mailboxes.take(world)) == 1
+    world.kvmha("n2", "drain n1", rc=0)
+    world.run("n1", "systemctl", "reboot")
+    wait(world, 180)
+    assert "has failed" not in world.kvmha("n2", "status").out, "nothing knows of the disk now"
+    assert mailboxes.take_subjects(world) == []

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sim import clusters, invariants, last_release, pace, pair, refusals, sites
+from tests.sim import clusters, invariants, last_release, mailboxes, pace, pair, refusals, sites
+from tests.sim.described import describe
 from tests.sim.guests import END, REWIND, STOP
-from tests.sim.verbs import backups, images
+from tests.sim.verbs import backups, cluster, images
 from tests.sim.verbs import sites as site_verbs
 from tests.sim.verbs.updates import is_updated, outdated
 
@@ -106,10 +107,27 @@ def test_a_shutdown_reaches_all_nodes(old):
         (backups.with_backup, "drill run migrate --guest db1"),
         (backups.with_backup, "backup run db1"),
         (clusters.three_nodes, "double-run --seconds 5"),
+        pytest.param(clusters.three_nodes, "alerts --test", marks=pytest.mark.in_turns),
     ],
 )
 def test_other_verbs_are_refused_before_they_change_anything(make_world, line):
     refusals.assert_refused(mix(make_world(), ["n2"]), line, "upgrade n2 first")
+
+
+@pytest.mark.in_turns
+@pytest.mark.parametrize(
+    ("make_world", "verb"), [(cluster.bare_hosts, "setup"), (cluster.pair, "setup"), (cluster.pair, "apply")]
+)
+def test_recipients_wait_for_the_upgrade_as_the_last_release_would_ignore_their_description(make_world, verb):
+    world = make_world()
+    for node in world.nodes.values():
+        mailboxes.install_sendmail(node)
+    describe(world, "notify: none", "notify: {mail: [ops@example.org]}")
+    line = f"cluster {verb} {cluster.DESCRIPTION}"
+    refusals.assert_refused(mix(world, ["n2"]), line, "upgrade n2 first")
+    last_release.upgrade(world, "n2")
+    world.kvmha("n1", line, rc=0)
+    assert mailboxes.take_subjects(world) == ["test from n1", "test from n2"]
 
 
 @pytest.mark.parametrize(

@@ -217,7 +217,10 @@ def test_a_replica_is_pulled_after_a_switch_that_has_failed_and_people_hear_of_i
     for _ in range(2):
         expect(world, "b1", "site pull --due")
     assert (is_pulled(world), len(alerts(world, "site-switch-unfinished"))) == (True, 1)
+    assert alerts(world, "over") == []
     expect(world, "b1", BACK)
+    expect(world, "b1", "site pull --due")
+    assert [text.partition(" (")[0] for text in alerts(world, "over")] == ["over: web1: its switch is not finished"]
     check_protected(world)
 
 

@@ -144,6 +144,22 @@ def test_one_look_of_the_home_makes_both_sites_bad_and_each_alerts_once():
     assert sites.find_sites(world, GUEST) == [HOME, STANDBY]
 
 
+@pytest.mark.in_turns
+def test_each_site_says_once_that_it_is_over_and_not_before():
+    def look():
+        for node in sites.NODES[HOME]:
+            world.kvmha(node, "site watch")
+        for node in sites.NODES[STANDBY]:
+            world.kvmha(node, "site pull --due")
+        return [list_alerts(world, site, "over") for site in (HOME, STANDBY)]
+
+    world = taken_back()
+    assert look() == look() == [[], []]
+    expect(world, "b1", f"{BACK} --keep home")
+    told = [[f"over: {text}" for text in list_alerts(world, site)] for site in (HOME, STANDBY)]
+    assert (list(map(len, told)), look(), look()) == ([1, 1], told, told)
+
+
 @pytest.mark.parametrize("site", [HOME, STANDBY])
 def test_a_site_alerts_although_its_look_after_the_record_fails(site):
     world = taken_back()

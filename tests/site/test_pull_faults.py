@@ -223,3 +223,4 @@ def test_a_login_that_only_reads_is_enough_and_a_failure_that_lasts_is_told_once
     sites.set_up()
     sites.pull("--due")
     assert (sites.state.pull.failure, sites.state.pull.is_alerted) == ("", False)
+    assert [alert.kind for alert in sites.alerts] == ["site-pull-failed", "over"]

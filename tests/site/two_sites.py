@@ -45,7 +45,9 @@ class Sites:
         self.alerts = []
         self.ahead_s = 0.0
         self._mounts = []
-        self.sh("find . -mindepth 1 -delete; rm -rf /var/lib/kvmha/site /var/cache/kvmha/restic")
+        self.sh(
+            "find . -mindepth 1 -delete; rm -rf /var/lib/kvmha/site /var/lib/kvmha/open-alerts /var/cache/kvmha/restic"
+        )
         self.workplace = Workplace(self.folder)
         self.at_home = self.workplace.restic
         self.own = self.workplace.make_repository("copy")

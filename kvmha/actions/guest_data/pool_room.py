@@ -21,6 +21,7 @@ from kvmha.policy.cluster.claims import READ
 from kvmha.policy.disks import thin_room
 from kvmha.policy.disks.thin_room import KEEP_LIMIT_PERCENT
 from kvmha.policy.values.formats import format_bytes
+from kvmha.problem import Problem
 from kvmha.tools import drbd
 from kvmha.tools.block import lvm, thin_pools
 from kvmha.tools.block.lvm import ThinPool
@@ -65,7 +66,7 @@ class PoolRoom:
     def send_alerts(self) -> None:
         """Send an alert for each removed snapshot. That may take long, so it comes last."""
         for guest, sentence in self._alerts:
-            alert.tell(self._host, "snapshot-removed", guest, f"{guest}: {sentence}")
+            alert.tell(self._host, Problem(code="snapshot-removed", subject=guest, said=sentence))
 
     def _remove(self, stored: StoredSnapshot, pool: ThinPool) -> None:
         snapshot = stored.snapshot

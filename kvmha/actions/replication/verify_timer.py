@@ -13,7 +13,8 @@ from kvmha.errors import UserError
 from kvmha.host import CommandError, Host
 from kvmha.nodes.lock import HeldError
 from kvmha.policy.drbd import replica_comparison
-from kvmha.remedy import about, advise, with_remedy
+from kvmha.problem import Problem
+from kvmha.remedy import advise, problem_of
 from kvmha.tools.pacemaker import consent
 from kvmha.tools.pacemaker.cib import comparisons, pool_disks
 
@@ -45,12 +46,13 @@ def run_due(host: Host, say: Callable[[str], None]) -> list[str]:
             if result.trouble:
                 errors.append(verify.describe_result(result))
             elif result.found.is_harmful:
-                alert.tell(host, ALERT, name, verify.describe_result(result))
+                alert.tell(host, Problem(code=ALERT, subject=name, said=problem_of(verify.describe_result(result))))
     for name, guest in _list_mendable(host):
         with going_on():
             mend.mend(host, name, say=say, confirm=_refuse, is_background=True)
-            text = about(name, f"the missing data are being copied from the replica on which {guest} runs")
-            alert.tell(host, ALERT, name, with_remedy(text, "see " + advise(f"kvmha drbd sync {name}")))
+            message = f"the missing data are being copied from the replica on which {guest} runs"
+            remedy = "see " + advise(f"kvmha drbd sync {name}")
+            alert.tell(host, Problem(code=ALERT, subject=name, said=message, remedy=remedy))
     return errors
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from kvmha.actions.sandbox.copy_group import GuestCopy
 from kvmha.policy.backups.backup_records import ANSWERS, ProofRecord
-from kvmha.remedy import advise
+from kvmha.remedy import about, advise
 from kvmha.tools.domain import parse_tree
 
 
@@ -12,7 +12,7 @@ def format_proof(guest: str, proof: ProofRecord, source: str = "") -> str:
     """Return the line about a start from a backup, or from another source."""
     source = source or f"backup {proof.id}"
     if proof.has_failed:
-        return f"{guest}: did not start from {source}: {proof.said}"
+        return about(guest, f"did not start from {source}: {proof.said}")
     if not proof.has_passed:
         return f"{guest}: not known whether it started from {source}: {proof.said}"
     note = f" ({proof.said})" if proof.said else ""

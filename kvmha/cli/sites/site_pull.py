@@ -59,6 +59,8 @@ def pull_guests(args: argparse.Namespace, host: Host) -> int:
         return code
     standby = standby or (None if args.due else this_site.open_standby(host, report.step))
     if standby is None or (args.due and not pull_timer.has_turn(standby)):
+        if standby is not None and not args.dry_run:
+            pull_timer.pass_turn(standby)
         report.finish(guests=[], slow_line="")
         return 0
     if args.due:

@@ -33,6 +33,7 @@ from kvmha.features.apply.host_files import HostFiles
 from kvmha.features.apply.host_preparation import CertificateOptions, HostPreparation, refuse
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
+from kvmha.nodes.calls import refuse_old_nodes
 from kvmha.policy.cluster.claims import CHANGE, CONTROL
 from kvmha.policy.cluster.stopped_resources import StoppedResource
 from kvmha.record import Record
@@ -336,6 +337,11 @@ def _find_node_objections(
 
     Raises UserError for what --override does not cover.
     """
+    fields = (each.field for change in plan.settings for each in change.fields if each.wanted is not None)
+    if plan.is_there and any(field.startswith("notify") for field in fields):
+        # 0.4 ignores a whole description with that field, and so its backups and its second site.
+        members = LiveCluster(host)
+        refuse_old_nodes(members.access, members.list_online())
     guests = definition_changes.find_changed(plan.comparison.to_do())
     if plan.comparison.to_do():
         yield from conflicts.find_objections(host, plan.before, plan.result or _first_cib(wanted), warn=warn)

@@ -14,6 +14,7 @@ from kvmha.features.apply.new_thin_pools import PoolFinding
 from kvmha.features.apply.root_shell import RootShell
 from kvmha.host import CommandError
 from kvmha.nodes.access import NodeAccess
+from kvmha.nodes.calls import refuse_old_nodes
 from kvmha.policy.drbd.peer_data import is_same_node
 from kvmha.policy.networks.network_links import normalize_address
 from kvmha.remedy import advise, with_remedy
@@ -66,7 +67,10 @@ def _has_drbd(description: ClusterDescription, node: str) -> bool:
 
 
 def find_errors(shell: RootShell, description: ClusterDescription, surveys: Mapping[str, HostSurvey]) -> list[str]:
-    """Return all that any host lacks, each with its remedy."""
+    """Return all that any host lacks, each with its remedy. Raises UserError for a kvmha that is too old."""
+    if description.notify is not None:
+        # 0.4 ignores a whole description with that field, and so its backups and its second site.
+        refuse_old_nodes(shell.access, (name for name, survey in surveys.items() if "kvmha" in survey.programs))
     nodes = {node.name: node for node in description.nodes}
 
     def check(name: str) -> list[str]:

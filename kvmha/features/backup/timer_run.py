@@ -45,6 +45,7 @@ def run_due_work(
     proven = proof_schedule.prove_due_backup(host)
     if proven is not None:
         alerts.send_for_proof(host, proven)
+    alerts.send_ends(host)
     if rest.is_possible:
         with contextlib.suppress(CommandError, UserError):
             rest.last_until(_find_end_of_rest(host))

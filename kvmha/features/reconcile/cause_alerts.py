@@ -10,20 +10,19 @@ from collections.abc import Callable, Sequence
 
 from kvmha import alert
 from kvmha.actions.status.cluster_status import gather_status
-from kvmha.alert import Alert, channels, ledger
+from kvmha.alert import OVER, Alert, channels, ledger
 from kvmha.alert.recipients import has_recipients
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.features.reconcile import triggers as on
 from kvmha.host import Host
 from kvmha.policy.protection import alarms
-from kvmha.policy.protection.alarms import Alarm, Ledger, Notice
+from kvmha.policy.protection.alarms import Alarm, Ledger
 from kvmha.record import Record
 from kvmha.remedy import advise, join
 from kvmha.store.attributes import ALERT_LEDGER, DUE_ALERTS
 from kvmha.tools import alert_conf
 from kvmha.tools.pacemaker import node_attributes
 
-OVER = "over"
 GONE = "gone"
 
 TURN_S = 60.0
@@ -31,9 +30,6 @@ TURN_S = 60.0
 RETRY_S = 60.0
 
 TIMEOUT_S = 45.0
-
-LOOK_S = 300.0
-"""So often ``triggers.alerts`` wakes the watch anyway."""
 
 
 class Wait(Record):
@@ -49,7 +45,7 @@ class Waits(Record):
     by_key: dict[str, Wait] = {}  # noqa: RUF012 (nobody changes it)
 
 
-@on.change_of(*on.CLUSTER, on.alerts, on.redundancy, on.unwritable, on.drbd_peers)
+@on.change_of(*on.CLUSTER, on.alerts, on.thin_pools, on.redundancy, on.unwritable, on.drbd_peers)
 def send_alerts(live: LiveCluster, say: Callable[[str], None]) -> bool:
     """Tell whether nothing waits for the next run. Raises CommandError, UserError."""
     host = live.host
@@ -60,13 +56,12 @@ def send_alerts(live: LiveCluster, say: Callable[[str], None]) -> bool:
     sender = _Sender(host, live.here, [node.name for node in snapshot.members if node.is_online], say)
     sender.record(alarms.with_fencings(sender.known, status.losses, drills))
     current = alarms.list_alarms(status, snapshot, sender.known, drills)
-    new = [each for each in current if not sender.known.covers(each.told)]
-    due = [each for each in new if sender.is_due("", each.told, each.patience_s)]
+    new = [each for each in current if not sender.known.covers(each)]
+    due = [each for each in new if sender.is_due("", each, each.patience_s)]
     # Thirty guests that hang are one mail.
-    for kind in dict.fromkeys(each.told.kind for each in due):
-        group = [each for each in due if each.told.kind == kind]
-        told = [each.told for each in group]
-        if sender.send("", told, _describe_alarms(snapshot.cluster, group)):
+    for kind in dict.fromkeys(each.kind for each in due):
+        told = [each for each in due if each.kind == kind]
+        if sender.send("", told, _describe_alarms(snapshot.cluster, told)):
             known = ledger.query(host)
             sender.record(
                 alarms.with_fencings(known.replace(alarms=(*known.alarms, *told)), status.losses, drills), known
@@ -100,23 +95,23 @@ class _Sender:
         """Publish a ledger that differs from the one that it was made of."""
         self.known = changed if changed == (before or self.known) else ledger.publish(self._host, changed)
 
-    def is_gone_for_all(self, told: Notice) -> bool:
+    def is_gone_for_all(self, told: Alarm) -> bool:
         """Note that this node sees a cause no more, and tell whether none does: each has its own samples and links."""
         key = _make_key(GONE, told)
         self._waits[key] = self._before.get(key, Wait(since=self._host.now()))
         others = {*node_attributes.of_all_nodes(self._host, ALERT_LEDGER)} - {self._here}
         return all(key in waits for node, waits in self._by_node.items() if node in others)
 
-    def is_due(self, event: str, told: Notice, patience_s: float) -> bool:
+    def is_due(self, event: str, told: Alarm, patience_s: float) -> bool:
         """Note that an alert waits, and tell whether this node is to send it now."""
         now = self._host.now()
         key = _make_key(event, told)
         wait = self._waits[key] = self._before.get(key, Wait(since=now))
         due_at = wait.since + patience_s + TURN_S * alarms.rank_senders(self._online, [told]).get(self._here, 0)
-        self._is_soon = self._is_soon or due_at - now < LOOK_S
+        self._is_soon = self._is_soon or due_at - now < on.ALERTS_LOOK_S
         return now >= due_at and (wait.failed_at is None or now >= wait.failed_at + RETRY_S)
 
-    def send(self, event: str, told: Sequence[Notice], message: Alert) -> bool:
+    def send(self, event: str, told: Sequence[Alarm], message: Alert) -> bool:
         """Send an alert, and tell whether it has arrived. The journal and the programs get only the first attempt."""
         host = self._host
         keys = [_make_key(event, each) for each in told]
@@ -141,11 +136,11 @@ class _Sender:
         return not (self._is_soon and self._waits)
 
 
-def _make_key(event: str, told: Notice) -> str:
+def _make_key(event: str, told: Alarm) -> str:
     return " ".join((event, told.kind, *told.subjects))
 
 
-def _name_subjects(told: Sequence[Notice]) -> str:
+def _name_subjects(told: Sequence[Alarm]) -> str:
     return ", ".join(dict.fromkeys(subject for each in told for subject in each.subjects))
 
 
@@ -153,18 +148,17 @@ def _make_title(prefix: str, sentences: Sequence[str]) -> str:
     return f"{prefix}: {sentences[0]}" + (f" (and {len(sentences) - 1} more)" if len(sentences) > 1 else "")
 
 
-def _describe_alarms(cluster: str, group: Sequence[Alarm]) -> Alert:
+def _describe_alarms(cluster: str, told: Sequence[Alarm]) -> Alert:
     """Return an alert in the words of kvmha status."""
-    told = [each.told for each in group]
-    texts = (join("\n    ", (each.told.said, *each.effects, "remedy: " + each.remedy)) for each in group)
-    title = _make_title(cluster, [each.said for each in told])
+    texts = (join("\n    ", (each.problem.said, *each.effects, "remedy: " + each.problem.remedy)) for each in told)
+    title = _make_title(cluster, [each.problem.said for each in told])
     return Alert(kind=told[0].kind, subject=_name_subjects(told), sentence=join("\n", texts), title=title, is_once=True)
 
 
-def _describe_end(cluster: str, told: Sequence[Notice], current: Sequence[Alarm]) -> Alert:
+def _describe_end(cluster: str, told: Sequence[Alarm], current: Sequence[Alarm]) -> Alert:
     # Of one cause that has changed, its last words.
-    sentences = list({each.subjects: each.said for each in told}.values())
-    lines = [*(f"over: {each}" for each in sentences), *(f"still so: {each.told.said}" for each in current)]
+    sentences = list({each.subjects: each.problem.said for each in told}.values())
+    lines = [*(f"over: {each}" for each in sentences), *(f"still so: {each.problem.said}" for each in current)]
     return Alert(
         kind=OVER,
         subject=_name_subjects(told),

@@ -13,6 +13,7 @@ from kvmha.errors import UserError
 from kvmha.features.reconcile import triggers as on
 from kvmha.host import Host
 from kvmha.nodes.members import query_members
+from kvmha.problem import Problem
 from kvmha.storage import left_disks
 from kvmha.store.attributes import LOST_CONFIGURATION
 from kvmha.store.files import JOINED, OWN_CIB, SHARED_CIB
@@ -102,9 +103,11 @@ def _keep_if_lost(live: LiveCluster, document: Document, say: Callable[[str], No
         folder = lost_configurations.keep(host, own, missing)
         lost_configurations.set_resources_aside(host, own, document, folder)
         summary = lost_configurations.summarize(missing)
-        sentence = f"{live.here}: its configuration was replaced when it joined, and is kept in {folder}"
-        say(sentence)
-        alert.tell(host, "configuration-lost", live.here, f"{sentence}; missing now: {summary}")
+        message = f"its configuration was replaced when it joined, and is kept in {folder}"
+        say(f"{live.here}: {message}")
+        alert.tell(
+            host, Problem(code="configuration-lost", subject=live.here, said=f"{message}; missing now: {summary}")
+        )
     _write(host, OWN_CIB.path, document)
 
 

@@ -16,7 +16,7 @@ from kvmha.cluster.state.node_domains import NodeDomains
 from kvmha.features.reconcile import triggers as on
 from kvmha.ocf import state_file
 from kvmha.policy.guests.run_state import LibvirtAnswers
-from kvmha.remedy import with_remedy
+from kvmha.problem import Problem
 from kvmha.tools.qemu import qemu_process
 
 STATE_FOLDER = "double-runs"
@@ -92,8 +92,9 @@ def _send_alert(live: LiveCluster, told: set[str], say: Callable[[str], None]) -
     if not names:
         return
     point = next(point for point in status.points if point.code == "actions")
-    sentence = with_remedy(f"{point.said}. Two copies that write to one disk destroy its data", point.remedy)
-    say(sentence)
-    alert.tell(host, "double-run", ", ".join(names), sentence)
+    message = f"{point.said}. Two copies that write to one disk destroy its data"
+    problem = Problem(code="double-run", subjects=tuple(names), said=message, remedy=point.remedy)
+    say(str(problem))
+    alert.tell(host, problem)
     for name in names:
         state_file.write(host, STATE_FOLDER, name, {"told": "yes"})

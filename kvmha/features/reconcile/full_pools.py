@@ -42,8 +42,8 @@ from kvmha.tools.qemu import qemu_process
 STATE_FILE = "thin-pools"
 """Of a pool that is tight: its used ``data`` and ``metadata`` ``at`` the last look, and whether it was ``full``."""
 
-OF_OTHERS = "others"
-"""In the place of a pool: by node, the tight pools at the last look."""
+OF_NODES = "nodes"
+"""In the place of a pool: by node, the pools that were filling up at the last look."""
 
 PARTS = ("data", "metadata")
 
@@ -80,17 +80,18 @@ def guard_thin_pools(live: LiveCluster, say: Callable[[str], None]) -> bool:
 
 
 def _exchange_tight_pools(live: LiveCluster, spaces: Mapping[str, PoolSpace]) -> bool:
-    """Publish which pools are tight here, and tell whether that has changed on another node."""
+    """Publish which pools fill up or are tight here, and tell whether that has changed on any node."""
     host = live.host
     published = node_attributes.try_of_all_nodes(host, TIGHT_POOLS)
-    own = " ".join(place for place, space in spaces.items() if space.is_tight)
+    filling = ((place, space) for place, space in spaces.items() if on.is_filling(space))
+    own = " ".join(place if space.is_tight else f"{place}:filling" for place, space in filling)
     # This only tells: a pool is guarded also without it.
     with contextlib.suppress(CommandError, OSError):
         if own != published.get(live.here, ""):
             node_attributes.write(host, TIGHT_POOLS, own)
-        others = {node: places for node, places in published.items() if places and node != live.here}
-        if others != state_file.read(host, STATE_FILE, OF_OTHERS):
-            state_file.write(host, STATE_FILE, OF_OTHERS, others)
+        by_node = {node: places for node, places in {**published, live.here: own}.items() if places}
+        if by_node != state_file.read(host, STATE_FILE, OF_NODES):
+            state_file.write(host, STATE_FILE, OF_NODES, by_node)
             return True
     return False
 

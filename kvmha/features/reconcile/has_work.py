@@ -11,14 +11,13 @@ import sys
 import time
 
 from kvmha import LACKS_DATA_MARK
-from kvmha.features.reconcile.observer import STATUS_FILES, Observer
+from kvmha.features.reconcile.observer import POOL_SAMPLES, STATUS_FILES, Observer
 from kvmha.host import Host, dates
 from kvmha.policy.disks.thin_room import KEEP_LIMIT_PERCENT
 from kvmha.tools.systemd import timer_rest
 
 DESCRIPTION = "/etc/kvmha/cluster.yaml"
 COROSYNC_CONF = "/etc/corosync/corosync.conf"
-POOL_SAMPLES = "/var/lib/kvmha/pools/latest.json"
 
 INVITATIONS = (
     *('provider="kvmha"', 'name="kvmha-description"', 'name="kvmha-applied"', 'path="/usr/lib/kvmha/power-on"'),

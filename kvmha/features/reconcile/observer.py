@@ -6,6 +6,7 @@ from kvmha.host import CommandError, Completed, Host
 from kvmha.tools.pacemaker import CIB_FILE
 
 STATUS_FILES = "/run/libvirt/qemu/*.xml"
+POOL_SAMPLES = "/var/lib/kvmha/pools/latest.json"
 
 TIMEOUT_S = 5.0
 

@@ -8,6 +8,7 @@ from kvmha import alert
 from kvmha.actions.guest_config.guest_resource import list_guests_on
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.host import CommandError
+from kvmha.problem import Problem
 from kvmha.tools.network import guest_ports, rtnetlink
 from kvmha.tools.network.guest_ports import GuestPort
 from kvmha.tools.qemu import qemu_process
@@ -44,11 +45,12 @@ def put_ports_back(live: LiveCluster, say: Callable[[str], None]) -> dict[str, s
     # Only now: an alert takes time, and a guest may be the mail server.
     for guest, reasons in mended.items():
         what = f"{', '.join(reasons)} on {live.here}"
-        sentence = f"{guest}: {what} (a restart of the network does that), and is put back"
+        message = f"{what} (a restart of the network does that), and is put back"
         if all(reason.endswith(guest_ports.IS_DOWN) for reason in reasons):
-            sentence = f"{guest}: {what}, and is set up again (a link stays down after virsh domif-setlink)"
-        say(sentence)
-        alert.tell(host, "network-port", guest, sentence)
+            message = f"{what}, and is set up again (a link stays down after virsh domif-setlink)"
+        problem = Problem(code="network-port", subject=guest, said=message)
+        say(str(problem))
+        alert.tell(host, problem)
     return errors
 
 

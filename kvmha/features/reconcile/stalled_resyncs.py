@@ -16,8 +16,9 @@ from kvmha.ocf import state_file
 from kvmha.policy.drbd import resync_progress
 from kvmha.policy.drbd.replica import CONNECTED, STANDALONE, Replica
 from kvmha.policy.drbd.resync_progress import RECONNECT_S, STALL_S
+from kvmha.problem import Problem
 from kvmha.record import Record
-from kvmha.remedy import with_remedy
+from kvmha.remedy import problem_of
 from kvmha.store.attributes import STALLED_RESYNCS
 from kvmha.tools import drbd
 from kvmha.tools.drbd import commands
@@ -92,8 +93,9 @@ class StalledResyncs:
             state_file.write(self._host, *PROGRESS_FILE, texts)
         for resync in stalled:
             if resync.minor not in self._before or not self._before[resync.minor].retry_at:
-                problem, remedy = resync_progress.describe_stall(resync.resource, self._live.here, resync.paused_by)
-                alert.tell(self._host, ALERT, resync.resource, with_remedy(problem, remedy))
+                message, remedy = resync_progress.describe_stall(resync.resource, self._live.here, resync.paused_by)
+                problem = Problem(code=ALERT, subject=resync.resource, said=problem_of(message), remedy=remedy)
+                alert.tell(self._host, problem)
         try:
             for name in dict.fromkeys(each.resource for each in due):
                 self._disconnect(name)

@@ -6,7 +6,7 @@ that has finished all its steps. This module is as light as a monitor.
 
 from __future__ import annotations
 
-from kvmha.features.reconcile.observer import STATUS_FILES, Observer
+from kvmha.features.reconcile.observer import POOL_SAMPLES, STATUS_FILES, Observer
 from kvmha.host import CommandError
 from kvmha.tools.block import dmsetup
 from kvmha.tools.linux import unwritable_folders
@@ -24,6 +24,15 @@ if TYPE_CHECKING:
 SEEN = "/run/kvmha/watch.seen"
 DONE = "/run/kvmha/watch.done"
 
+ALERTS_LOOK_S = 330
+"""``alerts`` wakes the watch at least so often. The samples of pools come sooner, so they cost no further run."""
+
+SAMPLE_S = 280
+"""Each regular sample counts. Of those that follow a problem every minute, one in five does."""
+
+FILLING_PERCENT = 81
+"""Over FULL_PERCENT of policy/disks/pools.py, however LVM rounds."""
+
 SHARE_TYPES = ("nfs", "nfs4", "cifs", "smb3", "ceph", "gfs2", "ocfs2", "fuse.glusterfs", "fuse.ceph-fuse")
 
 # On one line: Pacemaker 2.1.5 logs an error for an expression with a line break, and finds nothing.
@@ -33,6 +42,7 @@ STATUS_XPATH = (
     " | //lrm_resource[@class='stonith' or lrm_rsc_op[contains(@id, '_last_failure_')]]/lrm_rsc_op[@operation='stop']"
     " | //lrm_rsc_op[@operation='migrate_to' or contains(@id, '_last_failure_')][@interval=0]"
     " | //lrm_rsc_op[@rc-code=190 or @rc-code=191][@interval>0][not(@operation_key=../*/@id)]"
+    " | //lrm_resource[lrm_rsc_op[@rc-code=190][@interval>0]]/lrm_rsc_op[contains(@id, '_last_0')]"
     " | //node_state[@crmd='offline' or @crmd='0']"
 )
 
@@ -63,7 +73,7 @@ def configuration(node: Observer) -> object:
 
 
 def status(node: Observer) -> object:
-    """Standbys, maintenance, cut networks, failures, stale history, and nodes that are offline."""
+    """Standbys, maintenance, cut networks, failures, degraded resources, stale history, and nodes that are offline."""
     return [line.partition(" operation_key=")[0] for line in _query_status(node).splitlines()]
 
 
@@ -111,12 +121,17 @@ def redundancy(node: Observer) -> object:
 
 
 def alerts(node: Observer) -> object:
-    """On a node with recipients: every five minutes, libvirt's daemon, and what the nodes have sent or are to send."""
+    """On a node with recipients: each sample of the pools, libvirt's daemon, and what is sent or to be sent."""
     files = node.find("/etc/kvmha/alert.conf", "/etc/kvmha/alert.d/*")
     if not files and "[" not in node.read("/etc/kvmha/notify.json"):
         return None
     attributes = [_query_attribute(node, name) for name in ("kvmha-alerted", "kvmha-due-alerts")]
-    return node.now // 300, node.find("/run/libvirtd.pid", "/run/virtqemud.pid"), attributes
+    sampled_at = max((at for _, at in node.list_changes(POOL_SAMPLES)), default=0.0)
+    # A daemon that has crashed leaves the file with its number. One that ends for idleness leaves only its socket.
+    numbers = node.list_texts("/run/libvirtd.pid", "/run/virtqemud.pid")
+    has_crashed = any(not node.find(f"/proc/{text.strip()}") for _, text in numbers)
+    sockets = node.find("/run/libvirt/libvirt-sock", "/run/libvirt/virtqemud-sock")
+    return sampled_at // SAMPLE_S, (node.now - sampled_at) // ALERTS_LOOK_S, has_crashed, sockets, attributes
 
 
 def unwritable(node: Observer) -> object:
@@ -167,18 +182,23 @@ def shares(node: Observer) -> object:
 
 
 def thin_pools(node: Observer) -> object:
-    """The limit for writes to a full one; those that are tight on any node, have a snapshot, or do not zero."""
+    """The limit for writes to a full one; those that fill up on any node, have a snapshot, or do not zero."""
     if not node.find("/sys/module/dm_thin_pool"):
         return None
     pools = dmsetup.parse_thin_pools(node.query(*dmsetup.THIN_POOLS_ARGV))
     without_zeroing = dmsetup.parse_pools_without_zeroing(node.query(*dmsetup.THIN_TABLES_ARGV))
     return (
         node.read("/sys/module/dm_thin_pool/parameters/no_space_timeout"),
-        {name: (pool.is_tight, pool.has_snapshot) for name, pool in pools.items()},
+        {name: (is_filling(pool), pool.is_tight, pool.has_snapshot) for name, pool in pools.items()},
         node.find("/var/lib/kvmha/thin-metadata/*"),
         without_zeroing and without_zeroing + node.find("/sys/class/block/drbd*/slaves/*"),
         _query_attribute(node, "kvmha-tight-pools"),
     )
+
+
+def is_filling(pool: dmsetup.PoolSpace) -> bool:
+    """Tell whether the next sample of a thin pool will be a cause."""
+    return any(100 * space.used >= FILLING_PERCENT * space.total for space in (pool.data, pool.metadata))
 
 
 def drbd_peers(node: Observer) -> object:

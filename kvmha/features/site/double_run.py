@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from kvmha import alert
+from kvmha.alert import open_alerts
 from kvmha.errors import UserError
 from kvmha.features.site.link import Link, link_to_home
 from kvmha.features.site.standby import Standby
@@ -17,6 +18,7 @@ from kvmha.host import CommandError
 from kvmha.policy.sites import site_switch
 from kvmha.policy.sites.site import REPLICA, TAKING, Replica, SiteState, name_taken
 from kvmha.policy.sites.site_messages import GUESTS, LEAVE, HomeGuest, Reply, Request
+from kvmha.policy.sites.site_status import describe_twice
 from kvmha.policy.sites.site_switch import GIVEN_UP, is_meant, is_over
 
 if TYPE_CHECKING:
@@ -57,6 +59,7 @@ def answer_watch(standby: Standby, request: Request) -> Reply:
 def _record(standby: Standby, seen: Replica, **changes: FieldOf[Replica]) -> None:
     """Change a record unless its switch has gone on since it was seen, and tell people of a new double run."""
     guest = seen.guest
+    problem = describe_twice(guest, standby.name)
     is_news = False
 
     def change(state: SiteState) -> SiteState:
@@ -75,7 +78,9 @@ def _record(standby: Standby, seen: Replica, **changes: FieldOf[Replica]) -> Non
     finally:
         # A change that has failed may still be recorded, and then is no news to the next look.
         if is_news:
-            alert.tell(standby.host, "site-twice", guest, f"{guest}: " + site_switch.format_twice(guest, standby.name))
+            alert.tell(standby.host, problem)
+    if is_news:
+        open_alerts.keep(standby.host, "standby", problem)
 
 
 def find_at_home(guests: Iterable[HomeGuest], replica: Replica) -> HomeGuest | None:

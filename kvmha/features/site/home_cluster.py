@@ -12,6 +12,7 @@ from kvmha.actions.backup_store import catalog, cluster_records
 from kvmha.actions.backup_store.repository import open_repository, record_restore
 from kvmha.actions.guest_config import failures
 from kvmha.actions.guest_data.live_cluster import read_definition
+from kvmha.alert import open_alerts
 from kvmha.cluster.description import backup_settings
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.facts.records import GUEST_AGENTS
@@ -26,7 +27,9 @@ from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.policy.cluster.claims import ClaimKind
 from kvmha.policy.sites.site_messages import Arrival, HomeGuest
-from kvmha.policy.sites.site_switch import Absence, Taken, Watch, format_twice, is_meant, is_over
+from kvmha.policy.sites.site_status import describe_twice
+from kvmha.policy.sites.site_switch import Absence, Taken, Watch, is_meant, is_over
+from kvmha.problem import Problem
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.store.blocks import ABSENCES
 from kvmha.tools.domain import DomainXmlError, parse_identity
@@ -148,6 +151,7 @@ class HomeCluster:
     def record_twice(self, taken: Taken, *, is_twice: bool) -> None:
         """Record whether a guest is; of all nodes the first tells people."""
         guest = taken.guest
+        problem = describe_twice(guest, self.standby)
         is_news = False
 
         def change(absence: Absence, _is_held: bool) -> Absence:
@@ -160,7 +164,9 @@ class HomeCluster:
         finally:
             # A change that has failed may still be recorded, and then is no news to the next look.
             if is_news:
-                alert.tell(self.host, "site-twice", guest, f"{guest}: " + format_twice(guest, self.standby))
+                alert.tell(self.host, problem)
+        if is_news:
+            open_alerts.keep(self.host, "home", problem)
 
     def stop_unrecorded(self, guest: str, taken: Taken) -> None:
         """Keep a guest stopped that the standby has, and leave its damaged record as it is."""
@@ -213,7 +219,7 @@ class HomeCluster:
     def alert(self, guest: str, text: str) -> None:
         """Tell the people of this site, and whoever waits."""
         self.say(text)
-        alert.tell(self.host, "site-taken", guest, text)
+        alert.tell(self.host, Problem(code="site-taken", subjects=(guest,), said=text))
 
     # ----------------------------------------------------------------- backups
 

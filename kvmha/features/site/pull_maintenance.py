@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
-from kvmha import alert
 from kvmha.actions.command_frame.frame import Operation
+from kvmha.alert import open_alerts
 from kvmha.features.backup import machine_backup
 from kvmha.features.backup.maintenance import NEW_DAMAGE, Maintenance, describe
 from kvmha.features.site.pull_disks import FAILURES
@@ -70,7 +70,7 @@ def maintain_repository(standby: Standby, operation: Operation) -> Iterator[Pull
         return
     for problem in maintenance.run():
         if problem.code == NEW_DAMAGE:
-            alert.tell(standby.host, problem.code, problem.subject, describe(problem))
+            open_alerts.tell(standby.host, "standby", problem.replace(said=problem_of(describe(problem))))
         yield PullOutcome(guest=problem.subject, result=FAILED, message=problem_of(describe(problem)))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Iterator
 
 from kvmha.actions.command_frame.frame import Operation
@@ -10,6 +11,7 @@ from kvmha.features.site import double_run, link, pull_alerts, pull_maintenance
 from kvmha.features.site.pull_disks import FAILURES
 from kvmha.features.site.pull_round import FAILED, LEFT, PullOutcome, PullResult, PullRound
 from kvmha.features.site.standby import Standby
+from kvmha.host import CommandError
 from kvmha.store.files import SITE_YAML
 
 
@@ -19,6 +21,12 @@ def has_turn(standby: Standby) -> bool:
         return not standby.choose_node()
     except UserError:
         return False
+
+
+def pass_turn(standby: Standby) -> None:
+    """Do what is left for a node that does not pull: it may have sent an alert when it did."""
+    with contextlib.suppress(UserError, CommandError):
+        pull_alerts.send_ends(standby)
 
 
 def run_due_work(standby: Standby, operation: Operation) -> Iterator[PullOutcome]:
@@ -36,5 +44,6 @@ def run_due_work(standby: Standby, operation: Operation) -> Iterator[PullOutcome
         link.record_clock(standby)
         double_run.query_home(standby)
         pull_alerts.send_alerts(standby)
+        pull_alerts.send_ends(standby)
     if is_machine:
         yield from pull_maintenance.maintain_repository(standby, operation)

@@ -12,6 +12,7 @@ from collections.abc import Collection, Mapping
 from kvmha import alert
 from kvmha.actions.backup_store import catalog, disk_comparison, stored_disks
 from kvmha.actions.backup_store.repository import open_repository
+from kvmha.alert import open_alerts
 from kvmha.errors import UserError
 from kvmha.features.site.disk_writes import read_peer_stamp
 from kvmha.features.site.pull_disks import FAILURES, DiskUpdate
@@ -22,6 +23,7 @@ from kvmha.policy.backups.disk_stamps import DOUBT, SAME, UNSEEN, WRITTEN
 from kvmha.policy.backups.stored_backups import Backup
 from kvmha.policy.sites.site import Replica
 from kvmha.policy.sites.site_switch import UNDONE
+from kvmha.problem import Problem
 from kvmha.remedy import about, advise, without_subject
 from kvmha.tools.restic import QUERY_LIMIT, RepositoryLockedError, Restic
 
@@ -196,10 +198,12 @@ def _mend(standby: Standby, own: Restic, replica: Replica, backup: Backup, targe
     if not replica.damage:
         damage = f"{target} differs from backup {backup.id}"
         remedy = f"find out what writes to {replica.disks[target].name}, and check its storage"
-        text = f"{guest}: its site replica at {standby.name} is damaged, and is being repaired: {damage} ({remedy})"
-        standby.report(text)
-        alert.tell(host, ALERT, guest, text)
+        message = f"its site replica at {standby.name} is damaged, and is being repaired: {damage}"
+        problem = Problem(code=ALERT, subject=guest, said=message, remedy=remedy)
+        standby.report(str(problem))
+        alert.tell(host, problem)
         replica = standby.update(guest, damage=damage)
+        open_alerts.keep(host, "standby", problem)
     disks = {each: standby.open_disk(disk) for each, disk in replica.disks.items() if each in backup.disks}
     if any(disk_comparison.query_size(host, disk) < backup.disks[each] for each, disk in disks.items()):
         # Another image lies in its place. Without a backup before, an update makes new disks.

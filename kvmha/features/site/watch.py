@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from kvmha.actions.command_frame.progress import say_nothing
+from kvmha.alert import open_alerts
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state.site_state import read_watch
 from kvmha.errors import UserError
@@ -161,6 +162,8 @@ def watch_once(host: Host, say: Callable[[str], None], *, is_dry_run: bool) -> W
     # First, as keeping a guest's disks aside may take a day.
     twice = _report_twice(cluster, result) if result.is_answered else ()
     errors = follow_answer(cluster, result.taken, is_fresh=result.is_answered)
+    with contextlib.suppress(UserError, CommandError):
+        open_alerts.send_ends(host, "home", lambda told: any(told.subject == it.guest for it in cluster.list_twice()))
     return result.replace(errors=(*result.errors, *twice, *errors))
 
 

@@ -54,35 +54,39 @@ DOWN_POINTS = ("quorum", "resources")
 """Guests do not run while one of these is bad, so it is an alarm even without a known cause."""
 
 
-class Notice(Record):
-    """What people are told of a cause."""
+class Alarm(Record):
+    """A cause as an alert. The ledger keeps no remedy."""
 
-    kind: str
-    subjects: tuple[str, ...]
-    said: str
+    problem: Problem
+    """Its code is the kind of the alert."""
     stage: str = ""
     """If it changes to another text, the alarm is sent again."""
-
-
-class Alarm(Record):
-    """A cause as an alert."""
-
-    told: Notice
-    remedy: str
     effects: tuple[str, ...] = ()
     patience_s: float = SETTLE_S
     """How long it lasts before it is sent."""
+
+    _problem_keys = ("code", "subjects", "said")
+
+    @property
+    def kind(self) -> str:
+        """The kind of its alert."""
+        return self.problem.code
+
+    @property
+    def subjects(self) -> tuple[str, ...]:
+        """The nodes, pools, devices or guests that it is about."""
+        return self.problem.subjects
 
 
 class Ledger(Record):
     """What the cluster has told people."""
 
     revision: int = 0
-    alarms: tuple[Notice, ...] = ()
+    alarms: tuple[Alarm, ...] = ()
     fencings: tuple[tuple[str, float], ...] = ()
     """Node and time of those that need no further alarm."""
 
-    def covers(self, alarm: Notice) -> bool:
+    def covers(self, alarm: Alarm) -> bool:
         """Tell whether people know of an alarm."""
         alike = (each for each in self.alarms if each.kind == alarm.kind and alarm.stage in ("", each.stage))
         return {subject for each in alike for subject in each.subjects} >= set(alarm.subjects)
@@ -145,8 +149,8 @@ def list_alarms(
 
 
 def _make_alarm(kind: str, cause: Cause, stage: str = "") -> Alarm:
-    told = Notice(kind=kind, subjects=cause.subjects or (cause.part,), said=str(cause.said), stage=stage)
-    return Alarm(told=told, remedy=cause.remedy, effects=cause.effects)
+    problem = Problem(code=kind, subjects=cause.subjects or (cause.part,), said=cause.said, remedy=cause.remedy)
+    return Alarm(problem=problem, stage=stage, effects=cause.effects)
 
 
 def _is_in_repair(node: Node) -> bool:
@@ -192,26 +196,34 @@ def _judge_outages(status: ProtectionStatus, snapshot: ClusterSnapshot) -> Itera
     if down and not (snapshot.is_quorate and any(node.is_unclean for node in snapshot.members)):
         point = min(down, key=lambda each: DOWN_POINTS.index(each.code))
         subjects = point.guests if point.code != "quorum" and point.guests else (point.code,)
-        told = Notice(kind=CLUSTER_DOWN, subjects=subjects, said=f"{point.code}: {point.said}")
         others = tuple(each.said for each in status.points if each.code == "nodes" and not snapshot.is_quorate)
         remedy = point.remedy or advise("kvmha status", "tells more")
-        yield Alarm(told=told, remedy=remedy, effects=others, patience_s=BOOT_S)
+        problem = Problem(code=CLUSTER_DOWN, subjects=subjects, said=f"{point.code}: {point.said}", remedy=remedy)
+        yield Alarm(problem=problem, effects=others, patience_s=BOOT_S)
 
 
-def list_over(ledger: Ledger, alarms: Sequence[Alarm], snapshot: ClusterSnapshot) -> list[Notice]:
+def list_over(ledger: Ledger, alarms: Sequence[Alarm], snapshot: ClusterSnapshot) -> list[Alarm]:
     """Return the alarms that were sent, and whose cause has gone. A node that is away reports no faults."""
     away = {node.name for node in snapshot.members if node.is_unclean or node.is_pending or not node.is_online}
 
-    def is_over(told: Notice) -> bool:
+    def is_over(told: Alarm) -> bool:
         is_seen = told.kind in (HOST_DOWN, CLUSTER_DOWN) or {*told.subjects} <= {*_list_seen(snapshot)} or not away
-        same = (each.told for each in alarms if each.told.kind == told.kind)
+        same = (each for each in alarms if each.kind == told.kind)
+        silent = away | _list_idle_holders(snapshot) if told.kind == KINDS["disk"] else away
         return (
             is_seen
-            and away.isdisjoint(told.subjects)
+            and silent.isdisjoint(told.subjects)
             and all({*each.subjects}.isdisjoint(told.subjects) for each in same)
         )
 
     return list(filter(is_over, ledger.alarms)) if snapshot.is_quorate else []
+
+
+def _list_idle_holders(snapshot: ClusterSnapshot) -> set[str]:
+    """Return the nodes that do not run a replica that lacks: after a boot, only its start finds the dead disk again."""
+    running = {(resource.name, node) for resource in snapshot.resources for node in resource.nodes}
+    lacking = (each for each in snapshot.replicas if len(snapshot.up_to_date_nodes(each.disk)) == 1)
+    return {each.node for each in lacking if (each.resource, each.node) not in running}
 
 
 def _list_seen(snapshot: ClusterSnapshot) -> list[str]:
@@ -219,7 +231,7 @@ def _list_seen(snapshot: ClusterSnapshot) -> list[str]:
     return [*(node.name for node in snapshot.members), *(guest.name for guest in snapshot.guests if guest.nodes)]
 
 
-def rank_senders(online: Sequence[str], told: Sequence[Notice]) -> Mapping[str, int]:
+def rank_senders(online: Sequence[str], told: Sequence[Alarm]) -> Mapping[str, int]:
     """Return by node its turn to send. One whose own network is cut comes last, as its mail may not get out."""
     cut = {node for each in told if each.kind == NETWORK_CUT for node in each.subjects}
     return {node: rank for rank, node in enumerate(sorted(online, key=lambda node: (node in cut, node)))}

@@ -27,6 +27,8 @@ POINT = "site"
 PULL_WAIT_S = 300.0
 """How long a new backup waits for the timer of the pull at most."""
 
+TWICE_ALERT = "site-twice"
+
 NOT_BACKED_UP = "not backed up"
 """What the failure begins with of a guest that runs on a single machine."""
 
@@ -477,3 +479,8 @@ def make_point(status: SiteStatus) -> Problem:
     parts += [f"taken over: {', '.join(here)}"] if here else []
     summary = "; ".join((parts[0], parts[-1]) if here else parts[:2])
     return Problem(code=POINT, level=WELL, said="; ".join(parts), summary=summary)
+
+
+def describe_twice(guest: str, standby: str) -> Problem:
+    """Return the alert about a guest that both sites have as their own."""
+    return Problem(code=TWICE_ALERT, subject=guest, said=site_switch.format_twice(guest, standby))

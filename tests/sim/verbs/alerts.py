@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from kvmha import alert
 from kvmha.alert import channels, held_back
+from kvmha.problem import Problem
 from tests.sim import clusters
 from tests.sim.driver import Case
 
@@ -27,7 +28,8 @@ def with_held_back():
     node.files.put("/usr/local/sbin/sendmail", SENDMAIL, 0o755)
     node.files.put("/etc/kvmha/alert.conf", "mail root\n")
     for _ in range(3):
-        world.finish(node.spawn(("alert",), play=lambda _: alert.tell(node.host, "backup-failed", "web1", "no room")))
+        problem = Problem(code="backup-failed", subject="web1", said="no room")
+        world.finish(node.spawn(("alert",), play=lambda _, problem=problem: alert.tell(node.host, problem)))
     for suffix in ("", ".lock"):
         own, lasting = (file.path + suffix for file in channels.STATE_FILES)
         node.files.put(lasting, node.files.read(own))

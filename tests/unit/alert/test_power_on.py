@@ -363,7 +363,7 @@ def test_a_node_that_is_shown_as_joining_is_back_only_if_it_is_a_member(host, me
     host.commands[crm_node.MEMBERS_ARGV] = members
     assert power_on.run(EVENT, host) == 0
     assert (ON in host.ran) is is_switched_on
-    commands = [each.sentence.rpartition(": ")[2] for each in host.told]
+    commands = [remedy.command for each in host.told for remedy in each.sentence.remedies]
     assert commands == (["kvmha cluster start --without n3"] if is_switched_on else [])
 
 

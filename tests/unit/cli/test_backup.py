@@ -9,7 +9,7 @@ import pytest
 from kvmha import alert
 from kvmha.actions.backup_store import cluster_records, repository
 from kvmha.actions.backup_store.repository import StoredState
-from kvmha.alert import Alert
+from kvmha.alert import Alert, open_alerts
 from kvmha.cli.main import main
 from kvmha.cluster.state import cluster_source
 from kvmha.features.backup import maintenance, proof, proof_schedule, schedule
@@ -147,6 +147,7 @@ def test_what_is_due_is_made_and_a_failure_is_told(monkeypatch, capsys):
     monkeypatch.setattr(maintenance, "maintain_repositories", lambda _host, _meanwhile: ())
     monkeypatch.setattr(proof_schedule, "prove_due_backup", lambda _host: None)
     monkeypatch.setattr(alert, "send", lambda _host, each, seconds: alerts.append(each))
+    monkeypatch.setattr(open_alerts, "send_ends", lambda *_: None)
     assert main(["backup", "run", "--due"], FakeHost()) == 0, "what the cluster ended is made again"
     assert capsys.readouterr().out == "web1: backed up in 30 s\n"
     outcomes.append(BackupOutcome(guest="db", failure="nas: full", is_alert_due=True))
@@ -172,6 +173,7 @@ def test_a_guest_is_started_from_its_backup_after_the_backups(monkeypatch, capsy
     monkeypatch.setattr(maintenance, "maintain_repositories", lambda _host, _meanwhile: ())
     monkeypatch.setattr(proof_schedule, "prove_due_backup", lambda _host: outcome)
     monkeypatch.setattr(alert, "send", lambda _host, each, seconds: told.append(each))
+    monkeypatch.setattr(open_alerts, "send_ends", lambda *_: None)
     assert main(["backup", "run", "--due"], FakeHost()) == code
     assert message in "".join(capsys.readouterr())
     assert [each.kind for each in told] == ["backup-not-started"] * alerts

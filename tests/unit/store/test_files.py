@@ -61,6 +61,7 @@ OWN_PATH = re.compile(r"/(?:etc/kvmha|(?:run|var)/(?:[a-z]+/)?kvmha)[\w./-]*")
 REPEAT_PATHS = {
     "__init__.py",
     "features/reconcile/has_work.py",
+    "features/reconcile/observer.py",
     "features/reconcile/triggers.py",
     "ocf/state_file.py",
     "resources/drbd/lasting_file.py",

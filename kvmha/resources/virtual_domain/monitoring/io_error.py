@@ -21,6 +21,7 @@ from kvmha.resources.virtual_domain.starting import peer_check
 from kvmha.storage import disk_probe, full_storage
 from kvmha.store.attributes import STORAGE_FAULT, STORAGE_RESTARTS
 from kvmha.tools.libvirt import LibvirtError
+from kvmha.tools.linux import mountinfo
 from kvmha.tools.pacemaker import node_attributes
 from kvmha.tools.qemu import qemu_process
 
@@ -194,7 +195,11 @@ class IoErrorMonitor:
         reason = f"{self._guest.label} is paused: its storage {fault}"
         if is_new:
             then = "there is free space" if kind == FULL else "that is over"
-            guest_alert.send(self._agent, kind, f"{reason} (the guest goes on by itself when {then})")
+            # A share that fails is a cause of the status, and so one alert for all its guests.
+            shares = (mount.point for mount in mountinfo.read(self._host) if mount.is_shared)
+            is_detail = any(f" {point}/" in f" {fault}" or fault.startswith(f"{point} (") for point in shares)
+            sentence = f"{reason} (the guest goes on by itself when {then})"
+            guest_alert.send(self._agent, kind, sentence, is_detail=is_detail)
         return self._agent.degraded(reason)
 
     def _read_status_time(self) -> str:

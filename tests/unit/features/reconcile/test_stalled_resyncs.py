@@ -8,7 +8,6 @@ from kvmha import alert
 from kvmha.features.reconcile import resync_order, stalled_resyncs
 from kvmha.host import CommandError
 from kvmha.policy.drbd.resync_progress import RECONNECT_S, STALL_S
-from kvmha.remedy import remedies_of
 from kvmha.tools import drbd
 from kvmha.tools.drbd import resyncs
 from kvmha.tools.pacemaker import attrd_updater
@@ -99,7 +98,7 @@ def test_a_paused_one_lets_the_next_pass_at_once_and_stays_paused(host, paused_b
     watch(host, 0)
     assert host.order[1] == -1
     watch(host, STALL_S)
-    (remedy,) = remedies_of(host.tell.call_args.args[3])
+    (remedy,) = host.tell.call_args.args[1].remedies
     assert (remedy.command, DISCONNECT in host.ran) == ("drbdadm resume-sync r0", False)
 
 
