@@ -380,16 +380,24 @@ def test_what_a_shutdown_or_a_fencing_leaves_starts_the_timer(node, leave):
 
 
 @pytest.mark.parametrize(
-    ("numbers", "is_tight"), [("94/100 94/100", False), ("95/100 1/100", True), ("1/100 95/100", True)]
+    ("before", "numbers", "wakes"),
+    [
+        ("1/100 1/100", "80/100 80/100", False),
+        ("1/100 1/100", "81/100 1/100", True),
+        ("1/100 1/100", "1/100 81/100", True),
+        ("81/100 81/100", "94/100 94/100", False),
+        ("81/100 81/100", "95/100 81/100", True),
+        ("81/100 81/100", "81/100 95/100", True),
+    ],
 )
-def test_the_watch_sees_a_thin_pool_that_is_tight(node, numbers, is_tight):
+def test_the_watch_sees_a_thin_pool_that_fills_up_or_is_tight(node, before, numbers, wakes):
     line = "echo 'vg0-pool-tpool: 0 12800 thin-pool 3 {} - rw discard_passdown queue_if_no_space - 1'"
-    node.answer(dmsetup=line.format("1/100 1/100"))
+    node.answer(dmsetup=line.format(before))
     for limit in ("60\n", "0\n"):
         node.put("/sys/module/dm_thin_pool/parameters/no_space_timeout", limit)
         assert node.wakes_watch_once()
     node.answer(dmsetup=line.format(numbers))
-    assert node.wakes_watch_once() == is_tight
+    assert node.wakes_watch_once() == wakes
 
 
 def test_the_watch_sees_a_metadata_snapshot_and_a_thin_pool_that_stops_zeroing(node):
