@@ -140,7 +140,9 @@ def list_broken(world):
             "certificate": has_ending_certificate(node),
         }
         broken |= {(part, node.name) for part, is_broken in states.items() if is_broken}
-        broken |= {("guest", each.name) for each in guests if each.has_hung_loop or each.is_hung}
+        broken |= {
+            ("guest", each.name) for each in guests if each.has_hung_loop or each.is_hung or each.process.is_stuck
+        }
     return broken
 
 
