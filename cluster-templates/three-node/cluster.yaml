@@ -149,6 +149,7 @@ guests:
     recovery_limit: 120
     # It is restarted if its service keeps failing, and after a shutdown from inside unless it has on_shutdown: stop.
     service: {probe: "http://10.77.0.51:80/", interval: 60, timeout: 20}
+    # A noisy guest without config takes limits: {iops: 200, throughput: 50MiB, bandwidth: 100Mbit, cpu: 50%}.
 
   - name: web2
     config: /etc/kvmha/guests/web2.xml

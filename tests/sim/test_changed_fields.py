@@ -133,6 +133,7 @@ CHANGES = {
     "guests.nodes": refused({"guests.0.prefers": None, "guests.0.nodes": ["n2"]}, RESTARTS),
     **at("guests.0", after=["web2"], disks=["r0"], migrate=False, downtime_limit=500, recovery_limit=900),
     **at("guests.0", boot_time=30, shutdown_time=90, lock_time=30, dirty_rate=5, on_shutdown="stop"),
+    **all_refused(at("guests.0", limits={"iops": 200}), "together with config"),
     **at("guests.0", options={"migration_bandwidth": 50}),
     **at("guests.0.service", probe="/bin/true"),
     "guests.service.interval": Change({"guests.0.service": {"probe": "/bin/true", "interval": 30}}),

@@ -105,3 +105,31 @@ def test_a_definition_that_cannot_be_stored_takes_the_limits_back():
     with held(world, "guest set gw limits.iops=200", "setBlockIoTune") as command:
         command.unrefused("n2", "guest set gw memory=512")
     assert (command.done.rc, has_limits()(world)) == (2, True)
+
+
+@pytest.mark.in_turns
+@pytest.mark.parametrize("source", ["", ", definition: gw.xml"])
+def test_limits_of_a_description_act_at_once_follow_guest_set_and_go_with_their_field(source):
+    world = with_devices()
+    files = world.nodes["n1"].files
+    text = files.read("/root/cluster.yaml").decode()
+
+    def write(fields):
+        files.put("/root/new.yaml", f"{text}guests:\n  - {{name: gw, prefers: n2{source}{fields}}}\n")
+
+    def assert_no_drift():
+        files.put("/root/shown.yaml", world.kvmha("n1", "cluster show", rc=0).out)
+        assert ask(world, "cluster diff /root/shown.yaml")["to_do"] == []
+
+    write(", limits: {iops: 2}")
+    assert_refused(world, "cluster apply /root/new.yaml", 'limits: iops: not valid: "2"')
+    write(f", limits: {{iops: 200, bandwidth.{FIRST}: 1Gbit}}")
+    assert "limits.iops.vda" in type_lines(world, "cluster diff /root/new.yaml", rc=1)
+    type_lines(world, "cluster apply /root/new.yaml", "cluster diff /root/new.yaml")
+    assert has_limits(iops="200", **{f"bandwidth.{FIRST}": "1Gbit"})(world)
+    assert_no_drift()
+    assert "limits: {iops: 300}" in type_lines(world, "guest set gw limits.iops=300 limits.bandwidth=none")
+    assert_no_drift()
+    write("")
+    type_lines(world, "cluster apply /root/new.yaml")
+    assert has_limits()(world)

@@ -25,6 +25,8 @@ def with_memory_for_one():
     world = with_files()
     files = world.nodes["n1"].files
     files.put("/root/new1.xml", files.read("/root/new1.xml").replace(b">1024<", b">20480<"))
+    text = files.read("/root/cluster.yaml").decode()
+    files.put("/root/new.yaml", f"{text}guests:\n  - {{name: new1, definition: new1.xml}}\n")
     world.guests.allow("db1", STOP)
     type_lines(world, f"guest create big1 {LARGE}", "guest stop db1", "guest set db1 memory=20G")
     return world
@@ -36,6 +38,7 @@ def with_memory_for_one():
         ("guest add /root/new1.xml", 2),
         pytest.param("guest start db1", 2, marks=pytest.mark.in_turns),
         pytest.param("guest set web1 memory=20G", 2, marks=pytest.mark.in_turns),
+        pytest.param("cluster apply /root/new.yaml", 2, marks=pytest.mark.in_turns),
         pytest.param(f"guest create new3 {LARGE}", 1, marks=pytest.mark.in_turns),
     ],
 )

@@ -18,11 +18,13 @@ from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.errors import UserError, no_such
 from kvmha.firmware.paths import parse_paths
 from kvmha.host import Host
+from kvmha.policy.guests.rate_limits import summarize
 from kvmha.record import Record
 from kvmha.remedy import about, advise, with_remedy
 from kvmha.storage.locks import guest_lock_s
 from kvmha.tools.domain import graphics_passwords
 from kvmha.tools.domain.pool_paths import follow_paths
+from kvmha.tools.domain.rate_limits import read_limits
 from kvmha.tools.pacemaker import cib, guest_definitions
 from kvmha.tools.pacemaker.agent_names import GUEST_AGENT
 from kvmha.tools.pacemaker.cib import Cib, Document, Element, Resource, editor, pool_disks, stopped_backups, target_role
@@ -93,6 +95,8 @@ class GuestChange(Record):
         if self.previous == self.stored and not self.fields:
             return ""
         sizes = {"memory": str(self.definition.memory_mib), "vcpu": str(self.definition.vcpus)}
+        if self.previous is not None and read_limits(self.previous.xml) != read_limits(self.stored.xml):
+            sizes["limits"] = format_limits(self.stored.xml)
         reason = stored_description.set_guest_fields(root, self.name, self.fields, sizes)
         lost = [place for place in self.fields if place.partition(".")[0] in ONLY_DESCRIBED]
         remedy = "write it into cluster.yaml, and apply that"
@@ -105,6 +109,12 @@ class ChangedMeanwhile(UserError):
     def __init__(self, name: str, now: StoredDefinition | None) -> None:
         how = "removed" if now is None else f"changed on {now.changed_on} by {now.changed_by}"
         super().__init__(with_remedy(about(name, f"{how} in the meantime"), "see " + advise(f"kvmha guest log {name}")))
+
+
+def format_limits(xml: str) -> str:
+    """Return the limits of a definition as the value of that field in cluster.yaml."""
+    pairs = (f"{name}: {text}" for name, text in summarize(read_limits(xml)).items())
+    return f"{{{', '.join(pairs)}}}"
 
 
 def read_definitions(root: Element) -> dict[str, StoredDefinition]:

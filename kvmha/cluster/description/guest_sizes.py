@@ -11,6 +11,7 @@ from typing import Any
 
 from kvmha.errors import UserError, cannot_read
 from kvmha.host import CommandError, CommandFailed, CommandTimeout, Host
+from kvmha.policy.guests import rate_limits
 from kvmha.policy.migration import migration_devices
 from kvmha.tools.domain import devices, parse_identity, parse_tree
 from kvmha.tools.domain.disks import parse_disks
@@ -106,6 +107,7 @@ def fill_in(
         if not {"name", "config", "definition", "options"} <= guest.keys():
             continue
         place = f"guests[{number}]"
+        yield from ((f"{place}.limits", error) for error in _find_limit_errors(guest))
         if guest["config"]:
             if not is_given(f"{place}.migrate"):
                 # cluster check reports a wrong file.
@@ -138,6 +140,17 @@ def fill_in(
                 yield f"{place}.{field}", f"{problem} (leave {field} out)"
             elif not guest.get(field):
                 guest[field] = defined
+
+
+def _find_limit_errors(guest: Mapping[str, Any]) -> Iterator[str]:
+    limits = guest.get("limits") or {}
+    if limits and guest["config"]:
+        yield "given together with config (write them into that file, or let the cluster keep the definition)"
+    for name, text in limits.items():
+        try:
+            rate_limits.parse_value(name, text)
+        except rate_limits.LimitError as error:
+            yield str(error)
 
 
 def _parse_sizes(xml: str, drbd: Iterable[Mapping[str, Any]]) -> dict[str, Any]:

@@ -11,7 +11,7 @@ from kvmha.cluster.description import primary_role, render
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.state.live import LiveCluster
 from kvmha.errors import UserError
-from kvmha.features.apply import begun_change, command_changes, corosync_items, drbd_ties
+from kvmha.features.apply import begun_change, command_changes, corosync_items, described_limits, drbd_ties
 from kvmha.features.apply.parameter_meaning import is_same_parameter
 from kvmha.features.apply.stored_settings import find_differences
 from kvmha.host import CommandError, Host
@@ -183,6 +183,7 @@ def make_plan(
     live = before.records
     comparison = compare(host, wanted, live, overwrite)
     settings = find_differences(wanted.description, live)
+    settings += described_limits.find_differences(wanted.description, wanted.definitions, live)
     _refuse_unknown_items(comparison, overwrite)
     if text is None:
         return ApplyPlan(comparison=comparison, is_there=False, disturbed=(), refused=(), settings=settings)

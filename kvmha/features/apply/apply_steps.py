@@ -9,13 +9,22 @@ can simply be repeated.
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Sequence
 
+from kvmha.actions.admission import room_check
 from kvmha.cluster.description import cluster_yaml, stored_description
 from kvmha.cluster.description.configuration.fence_devices import SBD_DEVICE
 from kvmha.cluster.state import stopped_resources
 from kvmha.cluster.state.live import LiveCluster
-from kvmha.features.apply import apply_plan, corosync_items, difference_lines, fence_trial, new_cluster
+from kvmha.errors import ObjectionsError
+from kvmha.features.apply import (
+    apply_plan,
+    corosync_items,
+    described_limits,
+    difference_lines,
+    fence_trial,
+    new_cluster,
+)
 from kvmha.features.apply.apply_plan import ApplyPlan, WantedCluster
 from kvmha.host import CommandError, Host
 from kvmha.record import Record
@@ -72,7 +81,14 @@ class ApplyRun:
         offline = self._require_quorum()
         manual_steps = self._change_corosync(offline)
         self._change_fencing(_fencing_differences, self._list_devices())
-        self._run_step("apply the guests, the addresses, and all other changes", _other_differences)
+        edit = self._guard_capacity(plan, self._editor(_other_differences))
+        self._run_step("apply the guests, the addresses, and all other changes", _other_differences, edit=edit)
+        if plan.is_there:
+            wanted = self._wanted
+            before = cib.parse(plan.before)
+            described_limits.set_limits(
+                self._host, wanted.description, wanted.definitions, before, self._options.progress
+            )
         self._run_step("stop what is no longer described", _removals, edit=self._stop_removed)
         self._run_step("remove what is no longer described", _removals)
         if fence_trial.remove_trials(self._host):
@@ -107,6 +123,19 @@ class ApplyRun:
             if resource.name in devices and not resource.nodes:
                 crm_resource.refresh(self._host, resource.name, timeout=IDLE_TIMEOUT_S)
         self._change_fencing(choose, devices)
+
+    def _guard_capacity(self, plan: ApplyPlan, edit: Callable[[cib.Element], None]) -> Callable[[cib.Element], None]:
+        """Return an edit that refuses if another command has taken the capacity that the plan has counted on."""
+
+        def refuse(objections: Sequence[str]) -> None:
+            if objections:
+                raise ObjectionsError(objections, "--override applies it anyway")
+
+        if not plan.is_there or self._options.is_overridden:
+            return edit
+        subject = f"cluster apply {self._wanted.description.cluster}"
+        change = room_check.ConfigurationChange(before=plan.before, after=plan.result, subject=subject)
+        return room_check.guard_edit(self._host, change, edit, refuse)
 
     def _list_devices(self) -> tuple[str, ...]:
         return tuple(resource.id for resource in self._wanted.cib().primitives() if resource.is_fence_device)

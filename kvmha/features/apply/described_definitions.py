@@ -7,6 +7,7 @@ import os
 from kvmha.actions.admission import definition
 from kvmha.actions.admission.author import Author
 from kvmha.actions.admission.definition import list_uuids, refuse_taken_uuid
+from kvmha.actions.guest_config import guest_limits
 from kvmha.cluster.description import guest_sizes
 from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.errors import UserError
@@ -14,6 +15,7 @@ from kvmha.features.apply import apply_plan
 from kvmha.host import Host
 from kvmha.store.blocks import DEFINITIONS
 from kvmha.tools.domain import graphics_passwords
+from kvmha.tools.domain.rate_limits import with_limits
 from kvmha.tools.pacemaker import CIB_FILE, cib
 from kvmha.tools.pacemaker.guest_definitions import StoredDefinition
 
@@ -36,6 +38,8 @@ def read_definitions(
         new = definition.parse(definition.read_file(host, source), source)
         text, passwords = graphics_passwords.take_out(new.xml)
         text, _notes = definition.complete(host, text, stored[new.name].xml if new.name in stored else "")
+        if guest.limits is not None:
+            text = with_limits(text, guest_limits.expand(guest.name, text, guest.limits, is_complete=True))
         new = definition.parse(text, source)
         refuse_taken_uuid(uuids, new, source)
         uuids[new.name] = new.uuid

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from kvmha.cluster.description import guest_entries, render
@@ -33,7 +34,7 @@ GUEST_FIELDS = {
 }
 """By field of a guest's resource, that of cluster.yaml."""
 
-TOLD_ELSEWHERE = ("name", "definition", "backup", *stored_settings.GUEST_FIELDS)
+TOLD_ELSEWHERE = ("name", "definition", "backup", "limits", *stored_settings.GUEST_FIELDS)
 
 FROM_DEFINITION = ("memory", "vcpu", "disks", "migrate")
 
@@ -131,10 +132,9 @@ def _format_difference(difference: Difference) -> Iterator[str]:
 
 
 def _format_setting(change: FieldChange) -> str:
-    owner, _, place = change.field.removeprefix("guests.").rpartition(".backup.")
-    if change.field.startswith("guests."):
-        owner, place = (owner, f"backup.{place}") if owner else place.rsplit(".", 1)
-        return f"{owner}: {place} {_format_step(change)}"
+    # A guest's name may have dots too.
+    if match := re.fullmatch(r"guests\.(.+?)\.((?:backup|limits)\..+|[^.]+)", change.field):
+        return f"{match[1]}: {match[2]} {_format_step(change)}"
     return f"{change.field}: {_format_step(change)}"
 
 

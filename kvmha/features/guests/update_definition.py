@@ -125,6 +125,9 @@ def set_values(host: Host, name: str, changes: Sequence[str], options: ChangeOpt
         limits = guest_limits.parse_arguments(name, xml, (text for text, field, _value in pairs if field in of_limits))
         xml = rate_limits.with_limits(xml, limits)
         update = store_definition(operation, store, name, xml, source=name, assignments=fields, limits=limits)
+        described = store.described.guests if store.described and of_limits else ()
+        if any(guest.name == name and guest.limits is not None for guest in described):
+            options.report(f"{name}: put this into its entry of your cluster.yaml: limits: {change.format_limits(xml)}")
         if not values or not update.guest.node:
             return update
         operation.remedy = SAME_COMMAND

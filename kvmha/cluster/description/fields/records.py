@@ -219,6 +219,7 @@ class Guest(Record):
     options: Mapping[str, str]
     backup: GuestBackup | None = None
     on_shutdown: str | None = None
+    limits: Mapping[str, str] | None = None
 
 
 class FloatingIP(Record):

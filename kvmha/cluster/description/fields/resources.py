@@ -5,7 +5,16 @@ from __future__ import annotations
 from kvmha.cluster.description import parsers
 from kvmha.cluster.description.fields.backup import GUEST_BACKUP
 from kvmha.cluster.description.fields.records import GuestBackup, Service, Site, Ticket
-from kvmha.cluster.description.yaml_reader import Field, choice_field, flag_field, names_field, number_field, path_field
+from kvmha.cluster.description.yaml_reader import (
+    Field,
+    Key,
+    choice_field,
+    flag_field,
+    names_field,
+    number_field,
+    path_field,
+)
+from kvmha.policy.guests import rate_limits
 
 
 def name_field(help: str) -> Field:
@@ -353,6 +362,14 @@ GUEST = (
         help="What follows a shutdown from inside. stop: it is stopped on purpose, until kvmha guest start. Not set: "
         "restart.",
         expects="restart or stop",
+    ),
+    Field(
+        name="limits",
+        shape="options",
+        key=Key(noun="a limit", parse=rate_limits.parse_name, expects=rate_limits.EXPECTED_NAME),
+        help="All limits of its disks, interfaces and processors, as for kvmha guest set; they act at once. Default: "
+        "what its definition says. Taking the field out takes the limits off. Not together with config.",
+        expects="limits such as {iops: 200, throughput.vdb: 50MiB, bandwidth: 100Mbit, cpu: 50%}",
     ),
 )
 

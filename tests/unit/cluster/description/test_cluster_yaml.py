@@ -368,7 +368,7 @@ def test_what_is_left_out_has_its_default():
                      '16: guests[0]: a single value: "web0" (expected the fields name, config, definition, memory, '
                      'vcpu, priority, prefers, nodes, apart_from, never_with, after, disks, migrate, downtime_limit, '
                      'recovery_limit, boot_time, shutdown_time, lock_time, dirty_rate, service, ticket, options, '
-                     'backup, on_shutdown)',
+                     'backup, on_shutdown, limits)',
                      id="a guest that is only a name is refused"),
     ],
 )  # fmt: skip
