@@ -171,6 +171,13 @@ def has_left(world, name="n3"):
     )
 
 
+def remove_again(world, _done):
+    """Repeat the removal with n3 on: a host that was fenced meanwhile may be off, and would keep its keys."""
+    world.nodes["n3"].power_on()
+    world.settle()
+    return world.kvmha("n1", f"node remove n3 {DESCRIPTION}")
+
+
 @clusters.stored
 def wrong_survivor():
     """Return that pair, with the more important guest on n2, and no delay of fencing for it."""
@@ -223,7 +230,7 @@ CASES = [
         spared=LAST_MEMBER,
         points=8,
     ),
-    Case(f"node remove n3 {DESCRIPTION}", has_left, third_left_out, points=15),
+    Case(f"node remove n3 {DESCRIPTION}", has_left, third_left_out, again=remove_again, points=15),
     Case("survivor --apply", exits_with_0("survivor"), wrong_survivor, points=8),
     Case("fence prove", exits_with_0("fence prove --show"), old_proofs, points=5),
     Case("cluster facts --publish", has_published, nothing_published, points=5),
