@@ -392,6 +392,9 @@ def _ask(node, call, resource):
         return drbd_configuration.format_text(resource)
     if call == ("dump-xml",):
         return drbd_configuration.format_xml(resource)
+    if call == ("role",):
+        replica = node.part(Drbd).find_minor(own.minor)
+        return f"{replica.role}/{replica.peer_role}\n"
     if call == ("sh-ll-dev",):
         return f"{own.disk}\n"
     if call == ("dump-md", "--dry-run"):
