@@ -96,6 +96,7 @@ THIRD_LINK = {f"nodes.{n}.addresses": [f"10.77.{link}.1{n + 1}" for link in rang
 CHANGES = {
     "cluster": refused({"cluster": "other"}, "this node is in another cluster"),
     "nodes.name": refused({"nodes.1.name": "n9", "guests.1.prefers": "n9"}, "no such node: n2"),
+    "nodes.id": refused({"nodes.1.id": 3}, "n2: has the id 2, which cannot change"),
     "nodes.addresses": Change(THIRD_LINK),
     "nodes.migration_address": Change({f"nodes.{n}.migration_address": f"10.77.2.1{n + 1}" for n in (0, 1)}),
     **at("nodes.*", memory=30000, vcpu=16, networks=["br0"], devices=[], storage=[SHARED], cpu=["aes"], room="a"),
