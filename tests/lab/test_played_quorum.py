@@ -14,7 +14,7 @@ from kvmha.features.apply.new_cluster_by_ssh import WRITE_CONF
 from kvmha.features.apply.quorum_device import CONNECT
 from kvmha.host import Host
 from kvmha.lab import image, network
-from kvmha.tools.corosync import corosync_conf, corosync_quorumtool, qdevice_certificates
+from kvmha.tools.corosync import corosync_conf, corosync_edits, corosync_quorumtool, qdevice_certificates
 from tests.lab.third_machine import ADDRESS, small_machine, third_machine
 from tests.sim import clusters, mains
 from tests.sim.tools import quorum_device
@@ -132,7 +132,7 @@ def add_device_and_lose_nodes(cluster):
     text = f"cluster: demo\n{clusters.add_hosts(World(), NODES)}"
     before = render.render_corosync_conf(cluster_yaml.parse(text, "cluster.yaml"))
     wanted = render.render_corosync_conf(cluster_yaml.parse(text + mains.DEVICE, "cluster.yaml"))
-    after = corosync_conf.replace_section(before, wanted, "quorum")
+    after = corosync_edits.replace_section(before, wanted, "quorum")
     for name in NODES:
         cluster.run(name, "mkdir -p /etc/corosync; umask 077; cat >/etc/corosync/authkey", given=256 * "k")
         cluster.run(name, WRITE_CONF, given=before)

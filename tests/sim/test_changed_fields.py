@@ -231,3 +231,15 @@ def test_a_field_of_the_seed_is_changed_or_refused(turn):
 @pytest.mark.parametrize("field", CHANGES)
 def test_each_field_is_changed_or_refused(field):
     try_change(field)
+
+
+@pytest.mark.in_turns
+def test_a_section_whose_service_would_go_on_is_not_left_out():
+    world = edit(full_pair(), {"power.ups": "ups@n1"})
+    world.kvmha("n1", APPLY, rc=0)
+    said = edit(world, {"notify": None, "power": None}).kvmha("n1", APPLY, rc=2).err
+    assert ("recipients would still get alerts" in said, "upsmon would still shut" in said) == (True, True)
+    for node in world.nodes.values():
+        node.files.put("/etc/nut/upsmon.conf", "MINSUPPLIES 0\n")
+    edit(world, {"notify": "none"}).kvmha("n1", APPLY, rc=0)
+    check_matches(world)

@@ -130,6 +130,17 @@ def test_recipients_wait_for_the_upgrade_as_the_last_release_would_ignore_their_
     assert mailboxes.take_subjects(world) == ["test from n1", "test from n2"]
 
 
+@pytest.mark.in_turns
+@pytest.mark.parametrize(
+    ("old", "new"), [("password: kvmha", "password: {file: /root/secret}"), ("name: n2", "name: n2\n    id: 2")]
+)
+def test_so_do_the_other_new_fields(old, new):
+    world = cluster.pair()
+    world.nodes["n1"].files.put("/root/secret", "kvmha\n")
+    describe(world, old, new)
+    refusals.assert_refused(mix(world, ["n2"]), f"cluster apply {cluster.DESCRIPTION}", "upgrade n2 first")
+
+
 @pytest.mark.parametrize(
     ("make_world", "line"),
     [

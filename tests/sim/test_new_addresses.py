@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.corosync import corosync_conf, corosync_edits
 from tests.seed import SEED
 from tests.sim import faults, invariants, lost_redundancy, pair
 from tests.sim.changes import (
@@ -136,7 +136,7 @@ def test_a_link_that_was_added_by_hand_is_not_shut_out():
     for name, node in world.nodes.items():
         give_addresses(world, name, links[2][name])
         node.files.put(
-            corosync_conf.PATH, corosync_conf.replace_addresses(node.files.read(corosync_conf.PATH).decode(), links)
+            corosync_conf.PATH, corosync_edits.replace_addresses(node.files.read(corosync_conf.PATH).decode(), links)
         )
     by_hand(world, "n1", "corosync-cfgtool -R")
     edit(world, {"hosts.panic": 20})

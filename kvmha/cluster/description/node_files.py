@@ -17,6 +17,7 @@ from kvmha.record import Record, plain
 from kvmha.store.files import FIREWALL_RULES, NOTIFY
 from kvmha.tools import nut
 
+BOOTH_CONF = "/etc/booth/booth.conf"
 SYSTEMD = "/etc/systemd"
 RELOAD_UNITS = ("systemctl", "daemon-reload")
 
@@ -217,4 +218,4 @@ def _alert_files(description: ClusterDescription) -> Iterator[NodeFile]:
 
 def _service_files(description: ClusterDescription) -> Iterator[NodeFile]:
     if description.booth:
-        yield _same_named_file("booth/booth.conf", "/etc/booth/booth.conf")
+        yield _same_named_file("booth/booth.conf", BOOTH_CONF)

@@ -20,7 +20,8 @@ from kvmha.actions.admission.author import find_author
 from kvmha.actions.command_frame.frame import operate
 from kvmha.actions.pools import new_paths
 from kvmha.cluster import check, facts
-from kvmha.cluster.description import cluster_yaml, description_text, pool_resources
+from kvmha.cluster.description import cluster_yaml, description_text, pool_resources, stored_description
+from kvmha.cluster.description.fields import ClusterDescription
 from kvmha.cluster.facts.records import GUEST_AGENTS
 from kvmha.cluster.state import stopped_resources
 from kvmha.cluster.state.live import LiveCluster
@@ -31,6 +32,7 @@ from kvmha.features.apply.apply_steps import ApplyOptions
 from kvmha.features.apply.described_definitions import read_definitions
 from kvmha.features.apply.host_files import HostFiles
 from kvmha.features.apply.host_preparation import CertificateOptions, HostPreparation, refuse
+from kvmha.features.apply.stored_settings import read_applied
 from kvmha.host import CommandError, Host
 from kvmha.nodes import own_name
 from kvmha.nodes.calls import refuse_old_nodes
@@ -337,9 +339,7 @@ def _find_node_objections(
 
     Raises UserError for what --override does not cover.
     """
-    fields = (each.field for change in plan.settings for each in change.fields if each.wanted is not None)
-    if plan.is_there and any(field.startswith("notify") for field in fields):
-        # 0.4 ignores a whole description with that field, and so its backups and its second site.
+    if plan.is_there and _is_new_to_last_release(wanted, plan):
         members = LiveCluster(host)
         refuse_old_nodes(members.access, members.list_online())
     guests = definition_changes.find_changed(plan.comparison.to_do())
@@ -375,6 +375,24 @@ def _find_node_objections(
         yield from same_things.find_objections(host, guest.id, new.xml, result, here=here, online=online)
         for limit in limits.find_limits(host, new.xml):
             warn(f"{guest.id}: {limit}")
+
+
+def _is_new_to_last_release(wanted: WantedCluster, plan: ApplyPlan) -> bool:
+    """Tell whether the description gets a field for which 0.4 ignores all of it, backups and second site too."""
+
+    def list_new(described: ClusterDescription, text: str) -> dict[str, object]:
+        return {
+            "notify": described.notify is not None and described.notify.is_empty,
+            "recipients": described.notify is not None and not described.notify.is_empty,
+            "id": any(node.id is not None for node in described.nodes),
+            "limits": any(guest.limits is not None for guest in described.guests),
+            "file": cluster_yaml.IN_FILE.search(text),
+        }
+
+    live = cib.parse(plan.before)
+    applied = read_applied(live)
+    before = list_new(applied, stored_description.read_text(live) or "") if applied else {}
+    return any(is_used and not before.get(name) for name, is_used in list_new(wanted.description, wanted.text).items())
 
 
 def _first_cib(wanted: WantedCluster) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ipaddress
 from collections.abc import Collection, Iterable, Mapping
 
-from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.corosync import corosync_conf, corosync_edits
 from kvmha.tools.corosync.corosync_conf import Section
 from kvmha.tools.pacemaker.cib.configuration_items import COROSYNC, Item
 from kvmha.tools.pacemaker.cib.difference import Comparison, Difference, FieldChange
@@ -161,9 +161,9 @@ def replace_fields(text: str, changes: Mapping[str, str | None]) -> str:
     for name, value in changes.items():
         section, _, key = name.partition(".")
         if section == "totem":
-            text = corosync_conf.replace_totem(text, {key: value})
+            text = corosync_edits.replace_totem(text, {key: value})
         elif section == "quorum device":
-            text = corosync_conf.replace_heuristics(text, {key.removeprefix("heuristics."): value})
+            text = corosync_edits.replace_heuristics(text, {key.removeprefix("heuristics."): value})
         else:
-            text = corosync_conf.replace_link(text, section.removeprefix("link "), {key: value})
+            text = corosync_edits.replace_link(text, section.removeprefix("link "), {key: value})
     return text

@@ -19,7 +19,7 @@ from kvmha.features.apply.host_preparation import HostPreparation
 from kvmha.policy.networks.network_links import normalize_address
 from kvmha.record import Record
 from kvmha.remedy import advise, with_remedy
-from kvmha.tools.corosync import corosync_cfgtool, corosync_conf
+from kvmha.tools.corosync import corosync_cfgtool, corosync_conf, corosync_edits
 
 Links = Mapping[int, Mapping[str, str]]
 """By the number of a link, the address of each node."""
@@ -129,11 +129,11 @@ class LinkChange:
 
     def _load(self, links: Links) -> None:
         """Have all nodes run with these links. One that comes back keeps the options that it had."""
-        text = corosync_conf.replace_addresses(self._conf, links)
+        text = corosync_edits.replace_addresses(self._conf, links)
         described = corosync_conf.parse(self._wanted_conf).section("totem").all("interface")[0]
         for number in links.keys() - corosync_conf.list_link_numbers(self._conf):
             options = {key: value for key, value in described.values if key != "linknumber"}
-            text = corosync_conf.replace_link(text, str(number), options)
+            text = corosync_edits.replace_link(text, str(number), options)
         load_everywhere(self._hosts, text)
 
 

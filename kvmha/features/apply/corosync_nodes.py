@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.corosync import corosync_conf, corosync_edits
 
 PAIR_KEYS = ("two_node", "expected_votes")
 """Keys of quorum that are wrong with another number of nodes; corosync reloads both (votequorum(5))."""
@@ -53,7 +53,7 @@ def remove_node(text: str, wanted: str, name: str) -> str:
     del lines[section.line - 1 : _find_end(lines, section) + 1]
     rest = _drop_keys(lines, PAIR_KEYS)
     is_pair = corosync_conf.parse(wanted).section("quorum").is_yes("two_node")
-    return corosync_conf.replace_section(rest, wanted, "quorum") if is_pair else rest
+    return corosync_edits.replace_section(rest, wanted, "quorum") if is_pair else rest
 
 
 def _drop_keys(lines: list[str], dropped: Collection[str]) -> str:

@@ -6,12 +6,15 @@ from collections.abc import Iterator
 
 from kvmha.cluster.description.configuration.settings import msgwait_s
 from kvmha.cluster.description.fields import ClusterDescription, Sbd
+from kvmha.cluster.description.node_files import BOOTH_CONF
 from kvmha.features.apply import corosync_items
 from kvmha.features.apply.apply_plan import WATCHDOG_TIMEOUT, ApplyPlan, WantedCluster
 from kvmha.features.apply.host_files import HostFiles
 from kvmha.features.apply.stored_settings import read_applied
 from kvmha.host import CommandError, Host
 from kvmha.remedy import advise, with_remedy
+from kvmha.store.files import NOTIFY
+from kvmha.tools import nut
 from kvmha.tools.corosync import corosync_conf
 from kvmha.tools.fencing import sbd
 from kvmha.tools.pacemaker import cib
@@ -84,6 +87,25 @@ def find_sbd_errors(host: Host, wanted: WantedCluster, plan: ApplyPlan, files: H
         keep = f"apply the file with sbd.stonith_watchdog_timeout: {before // 1000} first"
         problem = "sbd: a node would count as reset before its watchdog, which still has the old timeout, resets it"
         yield with_remedy(problem, f"{keep}, {ROLLING}, {AGAIN}")
+
+
+def find_service_errors(host: Host, wanted: WantedCluster, plan: ApplyPlan, files: HostFiles) -> Iterator[str]:
+    """Yield the sections whose services would go on as before."""
+    described = wanted.description
+    applied = read_applied(cib.parse(plan.before))
+    if applied is None:
+        return
+    if described.notify is None and applied.notify and not applied.notify.is_empty and host.exists(NOTIFY.path):
+        yield "notify: is left out, and its recipients would still get alerts (write notify: none, or name others)"
+    if described.power is None and applied.power and nut.is_set_up_by_kvmha(host):
+        restart = advise("systemctl restart nut-monitor", place="on every node")
+        steps = "put upsmon.conf.before-kvmha back, or write an upsmon.conf of your own, and run " + restart
+        yield with_remedy("power: is left out, and upsmon would still shut the cluster down", steps + f", {AGAIN}")
+    if applied.booth not in (None, described.booth) and any(BOOTH_CONF in each for each in files.differing.values()):
+        steps = (
+            f"give all sites and the arbitrator the booth.conf of kvmha cluster render, restart booth there, {AGAIN}"
+        )
+        yield with_remedy("booth: reads its settings only when it starts", steps)
 
 
 def has_other_watchdog(host: Host, described: Sbd) -> bool:

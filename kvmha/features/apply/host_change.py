@@ -48,6 +48,8 @@ def refuse_fixed_fields(
 ) -> None:
     """Raise UserError for what kvmha does not change while the cluster runs."""
     refuse([*fixed_fields.find_node_errors(plan, path), *fixed_fields.find_sbd_errors(host, wanted, plan, files)])
+    if not options.keeps_host_files:
+        refuse(fixed_fields.find_service_errors(host, wanted, plan, files))
     errors = list(fixed_fields.find_corosync_errors(plan))
     if errors and not options.is_overridden:
         raise ObjectionsError(errors, "--override applies all else")

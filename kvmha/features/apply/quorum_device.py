@@ -14,7 +14,7 @@ from kvmha.features.apply.apply_steps import ApplyError
 from kvmha.features.apply.host_preparation import HostPreparation
 from kvmha.features.apply.new_cluster import quorum_device_host
 from kvmha.remedy import advise, with_remedy
-from kvmha.tools.corosync import corosync_conf, corosync_quorumtool, qdevice_certificates
+from kvmha.tools.corosync import corosync_edits, corosync_quorumtool, qdevice_certificates
 from kvmha.tools.fencing import sbd
 
 UNIT = "corosync-qdevice"
@@ -93,7 +93,7 @@ def add(hosts: HostPreparation, wanted: WantedCluster) -> None:
     if not hosts.announce(f"add the quorum device {quorum_device_host(wanted.corosync)}"):
         return
     before = {node: survey.conf for node, survey in hosts.surveys.items() if not quorum_device_host(survey.conf)}
-    after = {node: corosync_conf.replace_section(text, wanted.corosync, "quorum") for node, text in before.items()}
+    after = {node: corosync_edits.replace_section(text, wanted.corosync, "quorum") for node, text in before.items()}
     hosts.run_on(hosts.shell.names, ENABLE)
     try:
         _load(hosts, after)

@@ -147,7 +147,7 @@ def _describe_disks(snapshot: ClusterSnapshot, broken: BrokenParts, homes: Mappi
                 subjects=(node,),
                 said=said + (f" ({device})" if device else ""),
                 remedy=advise_new_disk(node, pool) if pool else advise("kvmha drbd status", "shows it", node=node),
-                effects=(moves if staying else "no guest runs on that disk",),
+                effects=(moves if staying else f"no guest with data on that disk runs on {node}",),
                 since=min(filter(None, times), default=None),
             )
 

@@ -32,7 +32,7 @@ def with_answers(status: ProtectionStatus, snapshot: ClusterSnapshot, answers: L
         status = status.replace(guests=tuple(guests))
         message = "; ".join(f"{node}: {error}" for node, error in answers.silent.items())
         remedy = advise("systemctl status libvirtd", node=next(iter(answers.silent)))
-        remedy += "; if it runs, check the way of migrations"
+        remedy += "; if it runs, check the network and the certificates of migrations"
         point = Problem(code=POINT, level=level, said=message, remedy=remedy)
         is_certain = answers.silent.keys().isdisjoint(answers.unreached)
         points.append(point.replace(part="libvirt" if is_certain else "", subjects=tuple(answers.silent)))

@@ -7,8 +7,6 @@ from kvmha.record import Record
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from kvmha.host import Host
 
 PATH = "/etc/corosync/corosync.conf"
@@ -153,31 +151,6 @@ def votes_error(root: Section) -> str:
     return ""
 
 
-def replace_totem(text: str, values: Mapping[str, str | None]) -> str:
-    """Return the text with these keys of totem set, or gone where the value is None; all else stays as it is written.
-
-    Raises CorosyncConfError.
-    """
-    start = next((section.line for section in parse(text).sections if section.name == "totem"), 0)
-    lines = text.splitlines()
-    if not start:
-        start = len(lines) + 1
-        lines = [*lines, "totem {", "}"]
-    return _replace_keys(lines, start, values, "    ")
-
-
-def replace_link(text: str, number: str, values: Mapping[str, str | None]) -> str:
-    """Return the text with these keys of a link's section set, as ``replace_totem`` does. Raises CorosyncConfError."""
-    totem = parse(text).section("totem")
-    lines = text.splitlines()
-    for place, link in enumerate(totem.all("interface")):
-        if link.value("linknumber", str(place)) == number:
-            return _replace_keys(lines, link.line, values, "        ")
-    end = _find_end(lines, totem.line)
-    lines[end:end] = ("    interface {", f"        linknumber: {number}", "    }")
-    return _replace_keys(lines, end + 1, values, "        ")
-
-
 def parse_link_number(key: str) -> int | None:
     """Return the link of a node's key such as ring0_addr; None for any other key."""
     number = key.removeprefix("ring").removesuffix("_addr")
@@ -190,24 +163,6 @@ def list_link_numbers(text: str) -> set[int]:
     return {number for number in map(parse_link_number, keys) if number is not None}
 
 
-def replace_addresses(text: str, links: Mapping[int, Mapping[str, str]]) -> str:
-    """Return the text with only these links, each with the address of every node. Raises CorosyncConfError."""
-    root = parse(text)
-    edits: list[tuple[Section, str]] = [(node, node.value("name")) for node in root.section("nodelist").all("node")]
-    for place, link in enumerate(root.section("totem").all("interface")):
-        if int(link.value("linknumber", str(place))) not in links:
-            edits.append((link, ""))
-    lines = text.splitlines()
-    for section, name in sorted(edits, key=lambda edit: -edit[0].line):
-        end = _find_end(lines, section.line)
-        if section.name == "interface":
-            del lines[section.line - 1 : end + 1]
-            continue
-        kept = [line for line in lines[section.line : end] if parse_link_number(line.partition(":")[0].strip()) is None]
-        lines[section.line : end] = kept + [f"        ring{each}_addr: {links[each][name]}" for each in sorted(links)]
-    return "\n".join(lines) + "\n"
-
-
 def asks_for_data(root: Section) -> bool:
     """Tell whether the quorum device votes against a node that lacks current data, and only while it does."""
     device = root.section("quorum").section("device")
@@ -216,59 +171,6 @@ def asks_for_data(root: Section) -> bool:
     is_repeated = bool(heuristics.is_yes("mode"))
     is_ffsplit = device.section("net").value("algorithm", "ffsplit") == "ffsplit"
     return is_ffsplit and is_repeated and LACKS_DATA_MARK in heuristics.value("exec_kvmha").split()
-
-
-def replace_heuristics(text: str, values: Mapping[str, str | None]) -> str:
-    """Return the text with these keys of the quorum device's heuristics set. Raises CorosyncConfError."""
-    device = parse(text).section("quorum").section("device")
-    if not device.line:
-        raise CorosyncConfError("no section quorum.device")
-    lines = text.splitlines()
-    start = device.section("heuristics").line
-    if not start:
-        end = _find_end(lines, device.line)
-        lines[end:end] = ("        heuristics {", "        }")
-        start = end + 1
-    return _replace_keys(lines, start, values, "            ")
-
-
-def replace_section(text: str, source: str, name: str) -> str:
-    """Return the text with an outermost section as another text has it. Raises CorosyncConfError."""
-    lines = text.splitlines()
-    place = len(lines)
-    for section in reversed(parse(text).all(name)):
-        place = section.line - 1
-        del lines[place : _find_end(lines, section.line) + 1]
-    new = source.splitlines()
-    start = parse(source).section(name).line
-    lines[place:place] = new[start - 1 : _find_end(new, start) + 1]
-    return "\n".join(lines) + "\n"
-
-
-def _find_end(lines: list[str], start: int) -> int:
-    """Return the index of the line that closes the section whose content begins at this index."""
-    depth = 0
-    for index in range(start, len(lines)):
-        depth += _change_of_depth(lines[index])
-        if depth < 0:
-            return index
-    raise CorosyncConfError("no section totem")
-
-
-def _change_of_depth(line: str) -> int:
-    return 0 if line.lstrip().startswith("#") else ("{" in line) - (line.strip() == "}")
-
-
-def _replace_keys(lines: list[str], start: int, values: Mapping[str, str | None], indent: str) -> str:
-    end = _find_end(lines, start)
-    depth = 0
-    kept = []
-    for line in lines[start:end]:
-        depth += _change_of_depth(line)
-        if depth or line.partition(":")[0].strip() not in values:
-            kept.append(line)
-    new = [f"{indent}{key}: {value}" for key, value in values.items() if value is not None]
-    return "\n".join([*lines[:start], *new, *kept, *lines[end:]]) + "\n"
 
 
 def foreign_cluster_remedy(text: str, name: str) -> str:

@@ -73,6 +73,14 @@ def read_monitored(host: Host) -> tuple[str, bool]:
     return "", False
 
 
+def is_set_up_by_kvmha(host: Host) -> bool:
+    """Tell whether this host's upsmon.conf is that of a cluster.yaml."""
+    for folder in FOLDERS:
+        with contextlib.suppress(OSError):
+            return "# kvmha wrote this file" in host.read(f"{folder}/upsmon.conf")
+    return False
+
+
 def request_power_cycle(host: Host) -> None:
     """Have the primary's halt switch the UPS off, which comes on again with the mains. Raises CommandError."""
     is_requested = False

@@ -97,6 +97,33 @@ def test_getting_started_leads_to_a_guest_on_drbd_that_grows_survives_a_power_cu
     assert pair.new_denials() == []
 
 
+@pytest.mark.slow(rare="real DRBD disconnects below running guests")
+def test_the_replication_gets_a_new_address_without_a_fencing_or_a_frozen_write(started):
+    pair = started
+    guests = ("web1", "web2")
+    old, new, begin = "10.77.1.12", "10.77.1.22", "the addresses change"
+    processes = {guest: find_qemus(pair, guest) for guest in guests}
+    boots = {node: pair.lab.leader(node) for node in pair.nodes}
+    for node in pair.nodes:
+        pair.run(node, "sh", "-c", f"echo {begin} >/dev/kmsg")
+    pair.run("n2", "ip", "address", "add", f"{new}/24", "dev", "eth1")
+    pair.run("n1", "sed", "-i", f"s/{old}/{new}/", "/root/cluster.yaml")
+
+    said = pair.run("n1", "kvmha", "cluster", "apply", "/root/cluster.yaml", timeout=900).out
+    assert said.count("connect the replicas of ") == len(guests)
+    for node in pair.nodes:
+        assert pair.run(node, "drbdsetup", "show").out.count(f" {new}:") == len(guests)
+        assert pair.run(node, "cat", "/proc/drbd").out.count("ds:UpToDate/UpToDate") == len(guests)
+        for guest in guests:
+            wait_for_writes(pair, node, guest)
+    log = "".join(pair.run(node, "dmesg").out.partition(begin)[2] for node in pair.nodes)
+    assert "pdsk( UpToDate -> Outdated )" in log
+    assert (" fence-peer" in log, "susp( 0 -> 1" in log) == (False, False), log
+    assert {guest: find_qemus(pair, guest) for guest in guests} == processes
+    assert ({node: pair.lab.leader(node) for node in pair.nodes}, pair.constraints()) == (boots, [])
+    invariants.check_recovery(pair.lab)
+
+
 @pytest.mark.slow(rare="the manual's way out changes only with the files of DRBD")
 def test_a_guest_on_drbd_is_left_to_libvirt_and_writes_without_its_peer(started, type_text, pytestconfig):
     pair = started

@@ -8,7 +8,7 @@ import pytest
 
 from kvmha.features.apply import corosync_items, host_addresses
 from kvmha.features.apply.corosync_links import RunningLinks, plan_steps
-from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.corosync import corosync_conf, corosync_edits
 
 OF_PCS = """\
 totem {
@@ -57,7 +57,7 @@ def test_each_step_keeps_a_connected_link_and_changes_no_address_in_place():
 
 
 def test_a_link_goes_with_its_options_and_all_else_stays():
-    text = corosync_conf.replace_addresses(OF_PCS, {0: {"n1": "10.0.0.1"}, 2: {"n1": "fd00::1"}})
+    text = corosync_edits.replace_addresses(OF_PCS, {0: {"n1": "10.0.0.1"}, 2: {"n1": "fd00::1"}})
     assert corosync_items.fields(corosync_conf.parse(text)) == {
         "totem.cluster_name": "demo",
         "totem.link_mode": "passive",

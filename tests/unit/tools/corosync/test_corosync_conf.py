@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from kvmha.tools.corosync import corosync_conf
+from kvmha.tools.corosync import corosync_conf, corosync_edits
 from kvmha.tools.corosync.corosync_conf import CorosyncConfError, parse
 
 TEXT = """\
@@ -111,7 +111,7 @@ quorum {
     ],
 )
 def test_keys_of_totem_are_set_and_all_else_stays(values, want):
-    made = corosync_conf.replace_totem(WRITTEN, values)
+    made = corosync_edits.replace_totem(WRITTEN, values)
     root = corosync_conf.parse(made)
     assert dict(root.section("totem").values) == want
     assert root.section("totem").section("interface").value("token") == "5"
@@ -125,14 +125,14 @@ def test_keys_of_totem_are_set_and_all_else_stays(values, want):
 )
 def test_a_key_of_a_link_is_set_and_its_section_made_if_need_be(number, timeouts):
     text = "totem {\n# old {\ninterface {\n}\ninterface {\nlinknumber: 2\nknet_ping_timeout: 900\n}\n}\nquorum {\n}\n"
-    made = corosync_conf.parse(corosync_conf.replace_link(text, number, {"knet_ping_timeout": "700"}))
+    made = corosync_conf.parse(corosync_edits.replace_link(text, number, {"knet_ping_timeout": "700"}))
     links = made.section("totem").all("interface")
     assert {link.value("linknumber", "0"): link.value("knet_ping_timeout") for link in links} == timeouts
     assert [section.name for section in made.sections] == ["totem", "quorum"]
 
 
 def test_totem_is_made_where_there_is_none():
-    root = corosync_conf.parse(corosync_conf.replace_totem("quorum {\n}\n", {"token": "2000"}))
+    root = corosync_conf.parse(corosync_edits.replace_totem("quorum {\n}\n", {"token": "2000"}))
     assert (root.section("totem").value("token"), len(root.sections)) == ("2000", 2)
 
 
