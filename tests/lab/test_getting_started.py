@@ -78,7 +78,7 @@ for line in sys.stdin:
 pytestmark = [
     pytest.mark.timeout(3000),
     pytest.mark.alone,
-    pytest.mark.covers("kvmha/features/apply/", "kvmha/actions/pools/new_paths.py"),
+    pytest.mark.covers("kvmha/features/apply/", "kvmha/actions/pools/"),
 ]
 
 

@@ -13,6 +13,7 @@ OTHER_TOOL = re.compile(
 ALLOWED = {
     "kvmha/alert/pacemaker_alert.py": 1,
     "kvmha/cluster/check/properties.py": 1,
+    "kvmha/features/apply/drbd_addresses.py": 1,
     "kvmha/policy/protection/resource_points.py": 1,
     "docs/agents-alone.md": 1,
     "docs/troubleshooting.md": 3,

@@ -50,11 +50,6 @@ def corosync(process):
         raise Exit(8, f"parse error in config: {error}") from None
 
 
-@program("openssl")
-def only_installed(process):
-    raise NotPlayed(process.argv)
-
-
 @program("mount")
 def mount(process):
     """Change the size of the tmpfs at /run, or make it writable."""

@@ -43,14 +43,15 @@ DOMAIN = """\
 class Cluster(FixedCib):
     """Three nodes on which these guests have been applied."""
 
-    def __init__(self, *guests):
+    def __init__(self, *guests, head=HEAD):
         super().__init__(apply_plan.EMPTY_CIB)
-        self.apply(*guests)
+        self.apply(*guests, head=head)
 
-    def apply(self, *guests, overwrite=()):
-        text = f"{HEAD}guests: [{', '.join(guests)}]\n"
+    def apply(self, *guests, overwrite=(), head=HEAD):
+        text = f"{head}guests: [{', '.join(guests)}]\n"
         self.wanted = apply_plan.render_wanted(cluster_yaml.parse(text, "cluster.yaml"))
         apply_plan.make_editor(self, self.wanted, overwrite, lambda comparison: comparison.to_do())(self.root)
+        apply_plan.make_editor(self, self.wanted, overwrite, lambda _comparison: ())(self.root)
         stored_description.replace(self.root, text)
 
     def add(self, name, disk, *fields):
@@ -92,6 +93,13 @@ def test_a_guest_that_is_described_later_joins_those_that_were_added():
     assert cluster.list_sets(UNLOCKED_FIRST) == [{"db1", "new1"}, {"web1", "web2"}]
     assert cluster.list_sets(BEFORE_DEVICES)[0] == {"db1", "new1", "web1", "web2"}
     assert cluster.list_differing_orders() == set()
+
+
+def test_a_third_node_brings_the_order_before_the_fence_devices():
+    cluster = Cluster(WEB1, WEB2, head="".join(line for line in HEAD.splitlines(keepends=True) if "n3" not in line))
+    assert cluster.list_sets(BEFORE_DEVICES) == []
+    cluster.apply(WEB1, WEB2)
+    assert cluster.list_sets(BEFORE_DEVICES) == [{"web1", "web2"}, {"fence-n1", "fence-n2", "fence-n3"}]
 
 
 def test_the_first_guest_on_drbd_starts_before_those_that_were_added():

@@ -126,7 +126,7 @@ guests:
 def test_whoever_goes_before_the_fence_devices_follows_the_guests(story):
     """Two nodes have no such order: each has the device of the other, which stays there."""
     assert not [each for each in story.live.orders if each.sets]
-    story.describe("guests:\n", THIRD).apply()
+    story = Story(YAML.replace("guests:\n", THIRD)).apply()
     (order,) = [each for each in story.live.orders if each.sets]
     assert [group.resources for group in order.sets] == [("web1", "web2"), ("fence-n1", "fence-n2", "fence-n3")]
     story.describe(
