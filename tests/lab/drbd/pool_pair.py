@@ -86,7 +86,7 @@ def make_pools(pair):
     text += POOLS.replace("}", replicas) if pair.members[2:] else POOLS
     for node in pair.nodes:
         pair.lab.write_file(node, DESCRIPTION, text)
-    pair.run(pair.nodes[0], "kvmha", "cluster", "apply", DESCRIPTION, timeout=900)
+    pair.run(pair.nodes[0], "kvmha", "cluster", "apply", DESCRIPTION, "--keep-host-files", timeout=900)
 
 
 def give_pools(pair):

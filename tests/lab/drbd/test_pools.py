@@ -181,7 +181,7 @@ def _grow_and_move(pair, home, other):
     kvmha(pair, home, "disk", "add", SHOP, "shop-vda")
     kvmha(pair, home, "disk", "remove", SHOP, "shop-vda")
     _prune(pair)
-    assert "shop-vda" not in kvmha(pair, home, "cluster", "apply", DESCRIPTION).out
+    assert "shop-vda" not in kvmha(pair, home, "cluster", "apply", DESCRIPTION, "--keep-host-files").out
 
 
 def _prune(pair):

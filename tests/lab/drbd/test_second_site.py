@@ -41,7 +41,7 @@ class PairSites(Sites):
     def describe(self, site):
         text = self.cluster.run("n1", "cat", DESCRIPTION).out.partition("backup:")[0]
         self.cluster.lab.write_file("n1", DESCRIPTION, f"{text}{BACKUP}site: {{{site}, {OTHER}}}\n")
-        self.kvmha("cluster", "apply", DESCRIPTION)
+        self.kvmha("cluster", "apply", DESCRIPTION, "--keep-host-files")
 
     def running(self):
         at_machine = self.run_at_standby("virsh", "list", "--name").out.split()
