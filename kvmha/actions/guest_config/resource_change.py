@@ -61,7 +61,8 @@ class ResourceChange:
 
 def _start_before_devices(root: Element, name: str) -> None:
     """Add a guest to the order that starts guests before fence devices, if any; it goes with the last guest."""
-    guests = editor.find_element(root, f"{GUESTS_BEFORE_DEVICES}-1")
+    # pcs and crmsh give the sets ids of their own.
+    guests = root.find(f"configuration/constraints/rsc_order[@id='{GUESTS_BEFORE_DEVICES}']/resource_set")
     if guests is None:
         return
     members = [reference.get("id") for reference in guests]

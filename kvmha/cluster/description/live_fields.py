@@ -53,11 +53,12 @@ def read_fields(live: Cib, resource: Resource) -> LiveFields:
 
 def infer_lock_time(live: Cib, name: str, disks: tuple[str, ...], after: tuple[str, ...]) -> int | None:
     """Return a lock_time that keeps a guest's place in the order of starts; None where the default does."""
-    places = {each.id for order in live.orders for each in order.sets if name in each.resources}
-    if not disks and f"{UNLOCKED_FIRST}-1" in places:
+    sets = next((order.sets for order in live.orders if order.id == UNLOCKED_FIRST), ())
+    places = [place for place, each in enumerate(sets) if name in each.resources]
+    if not disks and places == [0]:
         return 0
     # A guest also starts late if it comes after one that does.
-    if disks and not after and f"{UNLOCKED_FIRST}-2" in places:
+    if disks and not after and places == [1]:
         return NFS_LEASE_S
     return None
 

@@ -6,7 +6,7 @@ import pytest
 
 from kvmha.actions.admission.author import Author
 from kvmha.actions.guest_config import change
-from kvmha.cluster.description import cluster_yaml, stored_description
+from kvmha.cluster.description import cluster_yaml, live_fields, stored_description
 from kvmha.features.apply import apply_plan
 from kvmha.features.guests import remove
 from kvmha.tools.pacemaker import cib
@@ -134,6 +134,17 @@ def test_the_lock_time_of_an_added_guest_keeps_its_place_when_the_description_is
     cluster.add("new3", ELSEWHERE)
     assert cluster.list_sets(UNLOCKED_FIRST) == [{"db1", "new2"}, {"web1", "web2", "new1", "new3"}]
     assert cluster.list_differing_orders() == set()
+
+
+def test_the_sets_may_have_the_ids_that_pcs_gives_them():
+    cluster = Cluster(DB1, WEB1)
+    cluster.add("new1", ELSEWHERE, "lock_time=0")
+    for number, each in enumerate(cluster.root.iter("resource_set")):
+        each.set("id", f"order_set-{number}")
+    cluster.add("new2", ELSEWHERE)
+    assert cluster.list_sets(BEFORE_DEVICES)[0] == {"db1", "web1", "new1", "new2"}
+    assert cluster.list_differing_orders() == set()
+    assert live_fields.infer_lock_time(cluster.configuration, "new1", (), ()) == 0
 
 
 def test_a_guest_that_a_colleague_makes_is_no_difference_in_the_orders():
