@@ -20,7 +20,7 @@ ARRIVED = "arrived"
 
 TIMEOUT_S = 60.0
 
-NO_RECIPIENT = "no recipient (add notify to cluster.yaml, then run kvmha cluster setup)"
+NO_RECIPIENT = "no recipient (add notify to cluster.yaml, then run kvmha cluster apply)"
 
 
 class NodeTrial(Record):

@@ -35,5 +35,5 @@ def gather_points(host: Host, snapshot: ClusterSnapshot, described: ClusterDescr
     if described.notify is not None or has_own_recipients(host):
         yield point.replace(remedy=advise("kvmha alerts --test"))
     else:
-        remedy = advise("kvmha cluster setup cluster.yaml", condition="add recipients to notify, or notify: none, then")
+        remedy = advise("kvmha cluster apply cluster.yaml", condition="add recipients to notify, or notify: none, then")
         yield point.replace(said="alerts have no recipient", remedy=remedy)

@@ -194,7 +194,8 @@ def list_subjects(differences: Collection[Difference]) -> list[str]:
     constraints = (item for item in own if item.kind == CONSTRAINT and not resources & {*item.refers})
     names = [name_item(item) for item in own if item.kind != CONSTRAINT]
     names += [
-        item.refers[0] if item.refers and item.id not in START_ORDERS else name_item(item) for item in constraints
+        f"constraints of {item.refers[0]}" if item.refers and item.id not in START_ORDERS else name_item(item)
+        for item in constraints
     ]
     return list(dict.fromkeys(names))
 
