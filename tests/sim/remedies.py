@@ -139,12 +139,13 @@ def has_failures(world):
 
 def is_well(world, node):
     out = world.run(node, "kvmha", "status", "--json").out
-    return bool(out) and not _list_amiss(_parse_points(out))
+    points = _parse_points(out) if out else []
+    return bool(points) and not _list_amiss(points)
 
 
 def _parse_points(text):
-    """Return the points of status but that of the backups, whose timer the simulation leaves out."""
-    return [point for point in json.loads(text)["points"] if point["name"] != "backup"]
+    """Return the points of status but that of the backups, whose timer is left out. A refusal has none."""
+    return [point for point in json.loads(text).get("points", ()) if point["name"] != "backup"]
 
 
 def _list_amiss(points):
