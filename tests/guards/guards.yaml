@@ -3782,7 +3782,7 @@ limits-taken-back:
   text: '            libvirt.set_limits(guest, before)'
   instead: '            pass'
   tests:
-    - sim/test_guest_limits.py::test_a_limit_that_libvirt_refuses_is_not_stored_and_takes_the_others_back
+    - sim/test_guest_limits.py::test_a_definition_that_cannot_be_stored_takes_the_limits_back
 
 last-room-of-a-pool:
   harm: two commands at once fill a pool, which stops all its guests

@@ -81,7 +81,8 @@ def test_mistakes_change_nothing():
     assert_refused(world, "guest add /root/db1.xml limits.iops=200", "kvmha guest set changes them")
 
 
-def test_a_limit_that_libvirt_refuses_is_not_stored_and_takes_the_others_back():
+@pytest.mark.in_turns
+def test_a_limit_that_libvirt_refuses_is_not_stored_and_leaves_no_other():
     world = with_devices()
     drop_cpu_controller(world)
     assert_run_refused(world, "guest set gw limits.iops=200 limits.cpu=50%", "cgroup CPU controller is not mounted")
@@ -99,7 +100,6 @@ def test_a_stopped_guest_gets_no_limit_with_which_it_would_not_start():
     assert has_limits(iops="200")(world)
 
 
-@pytest.mark.in_turns
 def test_a_definition_that_cannot_be_stored_takes_the_limits_back():
     world = with_devices()
     with held(world, "guest set gw limits.iops=200", "setBlockIoTune") as command:
